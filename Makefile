@@ -205,23 +205,23 @@ conformance: build ## replay the same scripts in every language, and print the t
 kill: ROUNDS ?= 200
 kill: $(BINARY) ## kill nodes at random moments of a load, look for losses: ROUNDS=200 SEED=n, POWER=1 for power failures
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) POWER=$(POWER) \
-		$(TESTS) --test kill -- --nocapture
+		$(TESTS) --test it -- kill:: --include-ignored --nocapture
 
 moves: ROUNDS ?= 50
 moves: $(BINARY) ## kill nodes in the middle of moves while others come and leave: ROUNDS=50 SEED=n
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) \
-		$(TESTS) --test moves -- --nocapture
+		$(TESTS) --test it -- moves:: --include-ignored --nocapture
 
 soak: MINUTES ?= 60
 soak: $(BINARY) ## three nodes under load and all kinds of trouble, for long: nothing is lost, and nothing grows: MINUTES=60 SEED=n
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" MINUTES=$(MINUTES) SEED=$(SEED) \
-		$(TESTS) --test soak -- --nocapture
+		$(TESTS) --test it -- soak:: --include-ignored --nocapture
 
 # The newest tag, or the commit before this one.
 upgrade: FROM ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || git rev-parse HEAD~1)
 upgrade: $(BINARY) ## an older version and this one in one cluster, nodes replaced one by one, there and back: FROM=commit, or a program
 	older=$$(scripts/older.sh "$(FROM)"); \
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test upgrade -- --nocapture
+	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test it -- upgrade:: --include-ignored --nocapture
 
 sim: SEEDS ?= 100
 sim: setup ## simulate clusters and all that can go wrong with them: SEEDS=n FIRST=n; SEED=n tells one again, STEPS=file writes down its steps, PLANT=bug has a bug to be found

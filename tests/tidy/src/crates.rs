@@ -11,7 +11,12 @@ const HOMES: &[(&[&str], &[&str])] = &[
     // One test is a stranger, who knows the wire and nothing else; another one reads what the wire promises.
     (
         &["tonic", "tonic_prost", "prost", "prost_types", "http_body", "hyper", "hyper_util"],
-        &["kvcore/src/rpc/", "kvcore/tests/plain.rs", "kvcore/tests/protocol.rs", "tests/bench/"],
+        &[
+            "kvcore/src/rpc/",
+            "kvcore/tests/it/plain.rs",
+            "kvcore/tests/it/protocol.rs",
+            "tests/bench/",
+        ],
     ),
 ];
 

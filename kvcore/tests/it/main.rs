@@ -1,0 +1,17 @@
+//! Integration tests with nodes in the test process. One binary, so that the core is linked once.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+#![allow(clippy::print_stdout, clippy::print_stderr)]
+
+mod cluster;
+mod conditions;
+mod errors;
+mod full;
+mod lifecycle;
+mod many;
+mod nodes;
+mod once;
+mod plain;
+mod protocol;
+mod replica_ids;
+mod replicas;

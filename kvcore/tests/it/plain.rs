@@ -1,0 +1,574 @@
+//! Plain gRPC calls, made as a program makes them that was never told what there is: it asks the server, and builds
+//! its messages from the answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use futures::{Stream, StreamExt, stream};
+use kvcore::api::{CallOptions, Client, Node};
+use kvcore::types::config::NodeConfig;
+use kvcore::types::{Kind, Limits, PartitionId, Token};
+use prost::Message;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
+use serde_json::{Value, json};
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::transport::Channel;
+use tonic::{Code, Request, Status, Streaming};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+use tonic_reflection::pb::v1::ServerReflectionRequest;
+use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
+use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
+use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
+use tonic_types::StatusExt;
+
+use crate::cluster::Cluster;
+
+/// Bytes as they come and go, so that any can be sent.
+#[derive(Clone, Copy, Default)]
+struct Raw;
+
+impl Encoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn encode(&mut self, item: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put(item);
+        Ok(())
+    }
+}
+
+impl Decoder for Raw {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
+
+impl Codec for Raw {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Raw;
+    type Decoder = Raw;
+
+    fn encoder(&mut self) -> Raw {
+        Raw
+    }
+
+    fn decoder(&mut self) -> Raw {
+        Raw
+    }
+}
+
+/// A client that knows what it was told by reflection.
+struct Reflecting {
+    channel: Channel,
+    pool: DescriptorPool,
+    services: Vec<String>,
+}
+
+impl Reflecting {
+    async fn connect(address: &str) -> Reflecting {
+        let channel = Channel::from_shared(format!("http://{address}")).unwrap();
+        // So small that whoever does not read soon stands still.
+        let channel = channel.initial_stream_window_size(64 * 1024);
+        let channel = channel.initial_connection_window_size(64 * 1024);
+        let channel = channel.connect().await.unwrap();
+        let mut pool = DescriptorPool::new();
+        let MessageResponse::ListServicesResponse(list) =
+            reflect(&channel, MessageRequest::ListServices(String::new())).await
+        else {
+            panic!("no list of services");
+        };
+        let services = list.service.into_iter().map(|service| service.name).collect();
+        for service in ["distkv.v1.Kv", "distkv.v1.Cluster"] {
+            let asked = MessageRequest::FileContainingSymbol(service.to_owned());
+            let MessageResponse::FileDescriptorResponse(files) = reflect(&channel, asked).await
+            else {
+                panic!("{service} is not described");
+            };
+            for file in files.file_descriptor_proto {
+                let file = FileDescriptorProto::decode(file.as_slice()).unwrap();
+                pool.add_file_descriptor_proto(file).unwrap();
+            }
+        }
+        Reflecting { channel, pool, services }
+    }
+
+    fn method(&self, name: &str) -> MethodDescriptor {
+        let mut services = self.pool.services();
+        services.find_map(|s| s.methods().find(|method| method.name() == name)).unwrap()
+    }
+
+    /// Begins to call a method with whatever comes of that stream.
+    async fn open(
+        &self,
+        method: &MethodDescriptor,
+        body: impl Stream<Item = Bytes> + Send + 'static,
+        timeout: Option<Duration>,
+    ) -> Result<Streaming<Bytes>, Status> {
+        let mut grpc = tonic::client::Grpc::new(self.channel.clone())
+            .max_decoding_message_size(64 << 20)
+            .max_encoding_message_size(64 << 20);
+        grpc.ready().await.unwrap();
+        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        let mut request = Request::new(body);
+        timeout.into_iter().for_each(|timeout| request.set_timeout(timeout));
+        Ok(grpc.streaming(request, path.parse().unwrap(), Raw).await?.into_inner())
+    }
+
+    /// Calls a method with any bytes; what comes back, message by message.
+    async fn call_raw(&self, method: &MethodDescriptor, body: Bytes) -> Result<Vec<Bytes>, Status> {
+        let body = stream::iter([body]);
+        let answers = self.open(method, body, Some(Duration::from_secs(10))).await?;
+        let answers: Vec<_> = answers.collect().await;
+        answers.into_iter().collect()
+    }
+
+    /// Begins a scan of everything, of which nothing is read yet.
+    async fn scan(&self, timeout: Option<Duration>) -> Result<Streaming<Bytes>, Status> {
+        self.open(&self.method("Scan"), stream::iter([Bytes::new()]), timeout).await
+    }
+
+    /// Calls a method with JSON, and gets JSON.
+    async fn call(&self, name: &str, request: Value) -> Result<Vec<Value>, Status> {
+        let method = self.method(name);
+        let request = DynamicMessage::deserialize(method.input(), request).unwrap();
+        let answers = self.call_raw(&method, request.encode_to_vec().into()).await?;
+        Ok(answers.into_iter().map(|answer| json_of(method.output(), answer)).collect())
+    }
+
+    async fn one(&self, name: &str, request: Value) -> Result<Value, Status> {
+        let mut answers = self.call(name, request).await?;
+        assert_eq!(answers.len(), 1);
+        Ok(answers.remove(0))
+    }
+}
+
+async fn reflect(channel: &Channel, asked: MessageRequest) -> MessageResponse {
+    let request = ServerReflectionRequest { host: String::new(), message_request: Some(asked) };
+    let mut client = ServerReflectionClient::new(channel.clone());
+    let requests = futures::stream::iter([request]);
+    let mut answers = client.server_reflection_info(requests).await.unwrap().into_inner();
+    answers.message().await.unwrap().unwrap().message_response.unwrap()
+}
+
+fn json_of(kind: MessageDescriptor, bytes: Bytes) -> Value {
+    serde_json::to_value(DynamicMessage::decode(kind, bytes).unwrap()).unwrap()
+}
+
+fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
+}
+
+/// What a status says for machines to read.
+fn info(status: &Status) -> (String, BTreeMap<String, String>) {
+    let details = status.get_error_details();
+    let info = details.error_info().unwrap_or_else(|| panic!("no details: {status:?}"));
+    assert_eq!(info.domain, "distkv");
+    (info.reason.clone(), info.metadata.clone().into_iter().collect())
+}
+
+/// `key` in base64, as JSON has bytes.
+const KEY: &str = "a2V5";
+
+#[test]
+fn a_client_that_asks_what_there_is_can_do_everything() {
+    let cluster = Cluster::start(3, 8, false);
+    runtime().block_on(async {
+        let addresses: Vec<String> = cluster.endpoints().split(',').map(str::to_owned).collect();
+        let one = Reflecting::connect(&addresses[0]).await;
+        let other = Reflecting::connect(&addresses[2]).await;
+        for service in ["distkv.v1.Kv", "distkv.v1.Cluster", "grpc.health.v1.Health"] {
+            assert!(one.services.iter().any(|name| name == service), "{:?}", one.services);
+        }
+        let mut health = HealthClient::new(one.channel.clone());
+        let asked = HealthCheckRequest { service: "distkv.v1.Kv".to_owned() };
+        assert_eq!(health.check(asked).await.unwrap().into_inner().status, 1, "serving");
+
+        assert_eq!(one.one("Get", json!({"key": KEY})).await.unwrap(), json!({}));
+        let put = one.one("Put", json!({"key": KEY, "value": "dmFsdWU="})).await.unwrap();
+        let entry = json!({"entry": {"value": "dmFsdWU=", "revision": put["revision"]}});
+        for nearest in [false, true] {
+            let get = json!({"key": KEY, "nearest": nearest});
+            assert_eq!(other.one("Get", get).await.unwrap(), entry);
+        }
+        let absent = json!({"key": KEY, "value": "", "ifRevision": "0"});
+        let conflict = other.one("Put", absent).await.unwrap_err();
+        assert_eq!(conflict.code(), Code::Aborted);
+        let (reason, metadata) = info(&conflict);
+        assert_eq!((reason.as_str(), metadata["maybe_applied"].as_str()), ("CONFLICT", "false"));
+        assert_eq!(json!(metadata["revision"]), put["revision"]);
+
+        let batch = json!({"changes": [
+            {"key": "YQ==", "value": "MQ=="}, {"key": "Yg==", "value": ""}, {"key": KEY},
+        ]});
+        let results = one.one("Batch", batch).await.unwrap();
+        assert_eq!(results["results"][2], json!({"delete": {"existed": true}}));
+        assert!(results["results"][0]["put"]["revision"].is_string());
+        let many = other.one("GetMany", json!({"keys": ["Yg==", KEY, "YQ=="]})).await.unwrap();
+        assert_eq!(many["results"][1], json!({}));
+        assert_eq!(many["results"][2]["entry"]["value"], "MQ==");
+        let scanned = other.call("Scan", json!({"reverse": true})).await.unwrap();
+        let keys: Vec<&Value> = scanned
+            .iter()
+            .flat_map(|page| page["pairs"].as_array().unwrap().iter().map(|pair| &pair["key"]))
+            .collect();
+        assert_eq!(keys, ["Yg==", "YQ=="]);
+        assert!(one.one("Describe", json!({})).await.unwrap()["json"].is_string());
+        assert_eq!(one.one("Routes", json!({})).await.unwrap()["partitions"], 8);
+    });
+    cluster.close();
+}
+
+#[test]
+fn an_attempt_that_is_made_again_elsewhere_counts_once() {
+    let cluster = Cluster::start(3, 8, false);
+    runtime().block_on(async {
+        let mut made = Vec::new();
+        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
+        let not_after = (now.as_millis() as u64 + 60_000).to_string();
+        for address in cluster.endpoints().split(',') {
+            let client = Reflecting::connect(address).await;
+            let attempt = json!({
+                "session": "77", "sequence": "1", "lowestUnanswered": "1", "notAfterMs": not_after,
+            });
+            let put = json!({"key": KEY, "value": "", "attempt": attempt});
+            made.push(client.one("Put", put).await.unwrap()["revision"].clone());
+            let late = json!({
+                "session": "77", "sequence": "2", "lowestUnanswered": "1", "notAfterMs": "1",
+            });
+            let late = json!({"key": KEY, "value": "", "attempt": late});
+            let expired = client.one("Put", late).await.unwrap_err();
+            assert_eq!(expired.code(), Code::FailedPrecondition);
+            assert_eq!(info(&expired).0, "SESSION_EXPIRED");
+            let nobody = json!({"key": KEY, "value": "", "attempt": {"session": "0"}});
+            let refused = client.one("Put", nobody).await.unwrap_err();
+            assert_eq!(refused.code(), Code::InvalidArgument);
+        }
+        assert_eq!(made, ["1", "1", "1"], "the first answer each time");
+
+        let mut made = Vec::new();
+        for address in cluster.endpoints().split(',') {
+            let client = Reflecting::connect(address).await;
+            let attempt = json!({
+                "session": "78", "sequence": "1", "lowestUnanswered": "1", "notAfterMs": not_after,
+            });
+            // Keys of several partitions.
+            let changes = json!([
+                {"key": KEY}, {"key": "YQ==", "value": "MQ=="}, {"key": "Yg==", "value": ""},
+                {"key": "Yw==", "value": ""}, {"key": "ZA==", "value": ""},
+            ]);
+            let batch = json!({"changes": changes, "attempt": attempt});
+            made.push(client.one("Batch", batch).await.unwrap());
+            let nobody = json!({"changes": changes, "attempt": {"session": "0"}});
+            let refused = client.one("Batch", nobody).await.unwrap_err();
+            assert_eq!(refused.code(), Code::InvalidArgument);
+            let late = json!({
+                "session": "78", "sequence": "2", "lowestUnanswered": "1", "notAfterMs": "1",
+            });
+            let late = json!({"changes": changes, "attempt": late});
+            let expired = client.one("Batch", late).await.unwrap();
+            let problem = &expired["results"][0]["problem"];
+            assert_eq!((&problem["code"], &problem["maybeApplied"]), (&json!(19), &json!(true)));
+            assert_eq!(problem["retryable"], Value::Null, "false, which JSON leaves out");
+        }
+        assert_eq!(made[0]["results"][0], json!({"delete": {"existed": true}}));
+        assert!(made.iter().all(|answer| *answer == made[0]), "{made:?}");
+    });
+    cluster.close();
+}
+
+#[test]
+fn how_a_read_was_done_is_told_whatever_it_found() {
+    let cluster = Cluster::start(1, 4, false);
+    runtime().block_on(async {
+        let client = Reflecting::connect(&cluster.endpoints()).await;
+        let stale = json!("CONSISTENCY_STALE");
+        let get = client.one("Get", json!({"key": KEY, "consistency": stale})).await.unwrap();
+        assert_eq!(get, json!({"consistency": stale}));
+        let many = json!({"keys": [KEY], "consistency": stale});
+        let many = client.one("GetMany", many).await.unwrap();
+        assert_eq!(many["results"], json!([{"consistency": stale}]));
+        client.one("Put", json!({"key": KEY, "value": ""})).await.unwrap();
+        let pages = client.call("Scan", json!({"consistency": stale})).await.unwrap();
+        assert!(!pages.is_empty() && pages.iter().all(|page| page["consistency"] == stale));
+        let pages = client.call("Scan", json!({})).await.unwrap();
+        assert!(pages.iter().all(|page| page["consistency"] == Value::Null), "linearizable");
+    });
+    cluster.close();
+}
+
+#[test]
+fn who_runs_out_of_time_is_told_so_and_what_may_have_come_of_it() {
+    let cluster = Cluster::start(1, 4, false);
+    runtime().block_on(async {
+        let client = Reflecting::connect(&cluster.endpoints()).await;
+        let put = client.method("Put");
+        // On a machine that is busy, the client's own clock may be first: then it says nothing of ours.
+        let mut told = Vec::new();
+        while !told.iter().any(|status: &Status| status.code() == Code::DeadlineExceeded) {
+            let deadline = Some(Duration::from_secs(1));
+            told.push(client.open(&put, stream::pending(), deadline).await.unwrap_err());
+            assert!(told.len() < 20, "{told:?}");
+        }
+        let (reason, metadata) = info(told.last().unwrap());
+        assert_eq!((reason.as_str(), metadata["maybe_applied"].as_str()), ("TIMEOUT", "true"));
+        let unsaid = client.open(&put, stream::pending(), None).await.unwrap_err();
+        assert_eq!((unsaid.code(), info(&unsaid).0), (Code::DeadlineExceeded, "TIMEOUT".into()));
+    });
+    cluster.close();
+}
+
+/// Puts 40,000 small keys: more pages than wait anywhere on the way to a reader who does not read.
+fn fill(client: &Client) {
+    for part in 0..4 {
+        let pair = |number| (Bytes::from(format!("{part}-{number:04}")), Bytes::from_static(b"v"));
+        let puts = client.put_many((0..10_000).map(pair).collect(), CallOptions::default());
+        assert!(puts.wait().unwrap().iter().all(Result::is_ok));
+    }
+}
+
+#[test]
+fn a_deadline_is_that_of_the_whole_scan() {
+    let cluster = Cluster::start(1, 1, false);
+    fill(&cluster.client(0));
+    runtime().block_on(async {
+        let client = Reflecting::connect(&cluster.endpoints()).await;
+        let deadline = Duration::from_secs(2);
+        let mut slow = client.scan(Some(deadline)).await.unwrap();
+        slow.next().await.unwrap().unwrap();
+        tokio::time::sleep(deadline).await;
+        let rest: Vec<_> = slow.collect().await;
+        let status = rest.last().unwrap().as_ref().unwrap_err();
+        assert_eq!((status.code(), info(status).0), (Code::DeadlineExceeded, "TIMEOUT".into()));
+        let whole: Vec<_> = client.scan(None).await.unwrap().collect().await;
+        assert!(whole.iter().all(Result::is_ok), "without one it may last");
+    });
+    cluster.close();
+}
+
+#[test]
+fn a_scan_of_more_than_there_is_room_for_goes_through() {
+    let limits = Limits { inflight_bytes: 2 * 1024 * 1024, ..Limits::default() };
+    let mut config = NodeConfig { limits, ..NodeConfig::default() };
+    config.founding.partitions = Some(1);
+    let node = Node::start(config).wait().unwrap();
+    fill(&node.client().unwrap());
+    runtime().block_on(async {
+        let client = Reflecting::connect(&node.address()).await;
+        let pages = client.call("Scan", json!({})).await.unwrap();
+        let pairs = pages.iter().map(|page| page["pairs"].as_array().unwrap().len());
+        assert_eq!(pairs.sum::<usize>(), 40_000);
+    });
+    node.close().unwrap();
+}
+
+#[test]
+fn a_scan_of_large_values_has_one_of_them_at_a_time() {
+    const PARTITIONS: u16 = 64;
+    let limits = Limits { inflight_bytes: 16 * 1024 * 1024, ..Limits::default() };
+    let mut config = NodeConfig { limits, ..NodeConfig::default() };
+    config.founding.partitions = Some(PARTITIONS);
+    let node = Node::start(config).wait().unwrap();
+    // One in each partition, and twice as much in all as there is room for.
+    let value = Bytes::from(vec![7; 512 * 1024]);
+    let mut lacking: BTreeSet<_> = (0..PARTITIONS).map(PartitionId).collect();
+    let keys = (0..).map(|number: u64| Bytes::from(number.to_string()));
+    for key in keys.filter(|key| lacking.remove(&Token::of(key).partition(PARTITIONS))).take(64) {
+        let put = node.client().unwrap().put(key, value.clone(), CallOptions::default());
+        put.wait().unwrap();
+    }
+    runtime().block_on(async {
+        let client = Reflecting::connect(&node.address()).await;
+        let first = client.call("Scan", json!({"limit": "1"})).await.unwrap();
+        assert_eq!(first.len(), 1);
+        let pages: Vec<_> = client.scan(None).await.unwrap().collect().await;
+        let bytes = pages.into_iter().map(|page| page.unwrap().len());
+        assert!(bytes.sum::<usize>() > usize::from(PARTITIONS) * value.len());
+    });
+    node.close().unwrap();
+}
+
+#[test]
+fn a_node_has_so_many_scans_open_and_no_more() {
+    let cluster = Cluster::start(1, 1, false);
+    fill(&cluster.client(0));
+    runtime().block_on(async {
+        let (reader, other) = (
+            Reflecting::connect(&cluster.endpoints()).await,
+            Reflecting::connect(&cluster.endpoints()).await,
+        );
+        let mut open = Vec::new();
+        for _ in 0..64 {
+            open.push(reader.scan(None).await.unwrap());
+        }
+        let few = json!({"limit": 3});
+        let refused = other.call("Scan", few.clone()).await.unwrap_err();
+        assert_eq!(refused.code(), Code::ResourceExhausted);
+        let (reason, metadata) = info(&refused);
+        assert_eq!((reason.as_str(), metadata["retryable"].as_str()), ("OVERLOADED", "true"));
+        other.one("Get", json!({"key": KEY})).await.unwrap();
+        drop(open);
+        let deadline = tokio::time::Instant::now() + crate::cluster::PATIENCE;
+        while let Err(status) = other.call("Scan", few.clone()).await {
+            assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
+            assert!(tokio::time::Instant::now() < deadline, "places of scans are not given back");
+        }
+    });
+    cluster.close();
+}
+
+#[test]
+fn answers_take_room_as_requests_do() {
+    let limits = Limits { inflight_bytes: 1024 * 1024, ..Limits::default() };
+    let node = Node::start(NodeConfig { limits, ..NodeConfig::default() }).wait().unwrap();
+    runtime().block_on(async {
+        let client = Reflecting::connect(&node.address()).await;
+        let value = "AAAA".repeat(200 * 1024);
+        client.one("Put", json!({"key": KEY, "value": value})).await.unwrap();
+        let get = client.one("Get", json!({"key": KEY})).await.unwrap();
+        assert_eq!(get["entry"]["value"], value);
+        let get_many = client.method("GetMany");
+        let both = json!({"keys": [KEY, KEY]});
+        let both = DynamicMessage::deserialize(get_many.input(), both).unwrap().encode_to_vec();
+        let both = stream::iter([both.into()]);
+        let mut both = client.open(&get_many, both, Some(Duration::from_secs(2))).await.unwrap();
+        let many = json_of(get_many.output(), both.next().await.unwrap().unwrap());
+        for result in many["results"].as_array().unwrap() {
+            assert_eq!(result["problem"]["code"], Kind::Overloaded.code());
+            assert_eq!(result["problem"]["retryable"], true);
+        }
+        client.one("GetMany", json!({"keys": [KEY]})).await.unwrap();
+        let large = json!({"key": KEY, "value": "AAAA".repeat(400 * 1024)});
+        let refused = client.one("Put", large).await.unwrap_err();
+        assert_eq!(
+            (refused.code(), info(&refused).0),
+            (Code::ResourceExhausted, "OVERLOADED".into())
+        );
+        client.call("Scan", json!({})).await.unwrap();
+    });
+    node.close().unwrap();
+}
+
+#[test]
+fn answers_that_nobody_reads_keep_their_room() {
+    let limits = Limits { inflight_bytes: 4 * 1024 * 1024, ..Limits::default() };
+    let node = Node::start(NodeConfig { limits, ..NodeConfig::default() }).wait().unwrap();
+    runtime().block_on(async {
+        let (reader, other) = (
+            Reflecting::connect(&node.address()).await,
+            Reflecting::connect(&node.address()).await,
+        );
+        // 1.5 MiB.
+        let value = "AAAA".repeat(512 * 1024);
+        other.one("Put", json!({"key": KEY, "value": value})).await.unwrap();
+        let method = other.method("Get");
+        let get = json!({"key": KEY});
+        let get = DynamicMessage::deserialize(method.input(), get).unwrap().encode_to_vec();
+        let get = || stream::iter([Bytes::from(get.clone())]);
+        let mut unread = Vec::new();
+        for _ in 0..2 {
+            unread.push(reader.open(&method, get(), None).await.unwrap());
+        }
+        let soon = Some(Duration::from_secs(1));
+        let refused = other.open(&method, get(), soon).await.unwrap_err();
+        assert_eq!(refused.code(), Code::ResourceExhausted, "{refused:?}");
+        other.one("Put", json!({"key": "YQ==", "value": ""})).await.unwrap();
+        // Together: whichever is left unread may have the connection's whole window.
+        let read = unread.into_iter().map(StreamExt::collect::<Vec<_>>);
+        for answer in futures::future::join_all(read).await {
+            assert!(answer.iter().all(Result::is_ok));
+        }
+        other.one("Get", json!({"key": KEY})).await.unwrap();
+        // Whoever goes without reading gives it back as well.
+        let first = reader.open(&method, get(), None).await.unwrap();
+        let second = reader.open(&method, get(), None).await.unwrap();
+        drop((first, second, reader));
+        other.one("Get", json!({"key": KEY})).await.unwrap();
+    });
+    node.close().unwrap();
+}
+
+#[test]
+fn an_answer_has_so_many_bytes_of_values_and_says_which_are_missing() {
+    let cluster = Cluster::start(1, 1, false);
+    runtime().block_on(async {
+        let client = Reflecting::connect(&cluster.endpoints()).await;
+        // 3 MiB each.
+        let value = "AAAA".repeat(1024 * 1024);
+        let keys: Vec<String> = (0..8).map(|number| format!("a2V{number}")).collect();
+        for key in &keys {
+            client.one("Put", json!({"key": key, "value": value})).await.unwrap();
+        }
+        let many = client.one("GetMany", json!({"keys": keys})).await.unwrap();
+        let results = many["results"].as_array().unwrap();
+        let came = results.iter().filter(|result| result["entry"]["value"] == value).count();
+        assert!((3..=5).contains(&came), "{came} of 3 MiB each");
+        let missing = results.iter().filter(|r| r["problem"]["code"] == Kind::TooLarge.code());
+        assert_eq!(missing.count(), keys.len() - came);
+    });
+    cluster.close();
+}
+
+#[test]
+fn what_makes_no_sense_gets_a_status_and_harms_nobody() {
+    let cluster = Cluster::start(1, 4, false);
+    runtime().block_on(async {
+        let client = Reflecting::connect(&cluster.endpoints()).await;
+        let code = async |name: &str, request: Value| {
+            let status = client.call(name, request).await.unwrap_err();
+            (status.code(), info(&status).0)
+        };
+        let invalid = || (Code::InvalidArgument, "INVALID_ARGUMENT".to_owned());
+        assert_eq!(code("Get", json!({"key": ""})).await, invalid());
+        assert_eq!(code("Scan", json!({"prefix": "YQ==", "start": "YQ=="})).await, invalid());
+        let unknown = code("Get", json!({"key": KEY, "consistency": 9})).await;
+        assert_eq!(unknown, (Code::Unimplemented, "UNSUPPORTED".to_owned()));
+        let too_large = || (Code::OutOfRange, "TOO_LARGE".to_owned());
+        let long = "AAAA".repeat(16 * 1024);
+        assert_eq!(code("Get", json!({"key": long})).await, too_large());
+        let large = "AAAA".repeat(3 * 1024 * 1024);
+        assert_eq!(code("Put", json!({"key": KEY, "value": large})).await, too_large());
+
+        let get = client.method("Get");
+        let unknown_field = [b"\x0a\x03key".as_slice(), b"\xfa\x3f\x02hi"].concat();
+        assert_eq!(client.call_raw(&get, unknown_field.into()).await.unwrap(), [Bytes::new()]);
+        let giant = client.call_raw(&get, Bytes::from(vec![0; 21 << 20])).await.unwrap_err();
+        assert_eq!((giant.code(), info(&giant).0), too_large());
+        let broken = client.call_raw(&get, b"\x0a\x7fshort".as_slice().into()).await.unwrap_err();
+        assert_eq!((broken.code(), info(&broken).0), invalid());
+        let mut state = 1_u64;
+        for length in 1..200 {
+            let noise = (0..length).map(|_| {
+                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                state.to_be_bytes()[0]
+            });
+            let noise: Vec<u8> = noise.collect();
+            for name in ["Get", "Put", "Batch", "Scan", "Manage"] {
+                // Some noise is a message, be it with a condition, a session of long ago or for a member that
+                // there is not; the rest cannot be read.
+                if let Err(status) =
+                    client.call_raw(&client.method(name), noise.clone().into()).await
+                {
+                    let meant = match info(&status).0.as_str() {
+                        "INVALID_ARGUMENT" => Code::InvalidArgument,
+                        "UNSUPPORTED" => Code::Unimplemented,
+                        "NOT_FOUND" => Code::NotFound,
+                        "CONFLICT" => Code::Aborted,
+                        "SESSION_EXPIRED" => Code::FailedPrecondition,
+                        other => panic!("{other} for {name} of {noise:?}: {status:?}"),
+                    };
+                    assert_eq!(status.code(), meant, "{status:?}");
+                }
+            }
+        }
+        client.one("Put", json!({"key": KEY, "value": ""})).await.unwrap();
+        drop(client);
+    });
+    cluster.close();
+}

@@ -1,0 +1,39 @@
+//! Integration tests with real node processes. One binary, so that the core is linked once.
+//!
+//! Long scenarios are marked `#[ignore]`; `make test-full` runs them.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
+#![allow(clippy::print_stdout, clippy::print_stderr)]
+
+mod arrivals;
+mod bad_input;
+mod blind;
+mod clocks;
+mod commands;
+mod counters;
+mod cut_off;
+mod damage;
+mod dead;
+mod elastic;
+mod failing_disk;
+mod failover;
+mod founding;
+mod full_disk;
+mod garbage;
+mod growth;
+mod identity;
+mod kill;
+mod linearizability;
+mod moves;
+mod newcomers;
+mod paused;
+mod power;
+mod power_layer;
+mod pressure;
+mod quiet;
+mod removal;
+mod shutdown;
+mod snapshots;
+mod soak;
+mod syncs;
+mod upgrade;
