@@ -3,14 +3,14 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::unused_address;
 use kvcore::api::Consistency;
 use prost::{Message, Oneof};
-use tonic::Status;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::grpc::{ask, channel};
 use crate::load::Driver;
@@ -20,9 +20,8 @@ const START: Duration = Duration::from_secs(30);
 /// How often it is looked whether there is a leader.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// More than it holds by default (2 GiB), as much as its makers advise at most: it keeps every value that was ever
-/// written, and stops when it is full.
-const ROOM: &str = "8589934592";
+/// The largest recommended backend quota, 8 GiB. Writes of large values can exceed the default.
+const QUOTA: &str = "8589934592";
 
 /// Three members with etcd's own settings, ended when this is dropped.
 pub struct Members {
@@ -51,12 +50,13 @@ impl Members {
         let client = format!("http://{}", self.addresses[nth]);
         let log = File::create(self.dir.join(format!("{name}.log"))).expect("a log");
         Command::new(&self.program)
-            .args(["--name", &name, "--logger", "zap", "--log-level", "warn"])
+            // At "warn" etcd spends CPU time on logging every slow request.
+            .args(["--name", &name, "--logger", "zap", "--log-level", "error"])
             .arg("--data-dir")
             .arg(self.dir.join(&name))
             .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--initial-cluster", &cluster, "--quota-backend-bytes", ROOM])
+            .args(["--initial-cluster", &cluster, "--quota-backend-bytes", QUOTA])
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a log"))
             .stderr(log)
@@ -68,50 +68,54 @@ impl Members {
         self.processes.iter().map(Child::id).collect()
     }
 
-    /// A client, as soon as the members have a leader and take writes.
-    ///
-    /// # Panics
-    /// If that does not happen in time.
+    /// A client with its own connection to one member.
+    pub fn client(&self, nth: usize) -> Etcd {
+        Etcd(channel(&self.addresses[nth]))
+    }
+
+    /// A client of the leader.
     pub async fn connect(&self) -> Etcd {
-        let begun = Instant::now();
-        loop {
-            if let Some((_, etcd)) = self.leader().await
-                && etcd.call(0, Operation::Put("up".into(), "yes".into())).await.is_ok()
-            {
-                return etcd;
+        self.client(self.leader().await)
+    }
+
+    /// Waits for a leader and returns its index.
+    pub async fn leader(&self) -> usize {
+        let search = async {
+            loop {
+                for (nth, address) in self.addresses.iter().enumerate() {
+                    if let Some(StatusResponse { header: Some(header), leader }) =
+                        status(&channel(address)).await
+                        && header.member_id == leader
+                    {
+                        return nth;
+                    }
+                }
+                tokio::time::sleep(LOOK).await;
             }
-            assert!(begun.elapsed() < START, "etcd does not take writes");
-            tokio::time::sleep(LOOK).await;
+        };
+        tokio::time::timeout(START, search).await.expect("etcd elects a leader")
+    }
+
+    /// Compacts the history up to the current revision and waits until the leader has removed it.
+    pub async fn compact(&self) {
+        let Etcd(channel) = self.connect().await;
+        let header = status(&channel).await.and_then(|status| status.header).expect("a status");
+        let request = Compaction { revision: header.revision, physical: true };
+        if let Err(error) = ask::<_, ()>(&channel, "/etcdserverpb.KV/Compact", request).await {
+            // OutOfRange: nothing was written since the last compaction.
+            assert_eq!(error.code(), Code::OutOfRange, "etcd's compaction failed: {error}");
         }
     }
 
-    /// The member that leads, if any does.
-    async fn leader(&self) -> Option<(usize, Etcd)> {
-        for (nth, address) in self.addresses.iter().enumerate() {
-            let channel = channel(address);
-            if let Some(StatusResponse { header: Some(header), leader }) = status(&channel).await
-                && header.member_id == leader
-            {
-                return Some((nth, Etcd(channel)));
-            }
-        }
-        None
+    /// Sends SIGKILL to a member and waits for it to exit.
+    pub fn kill(&mut self, nth: usize) {
+        self.processes[nth].kill().expect("the member runs");
+        self.processes[nth].wait().expect("the member exits");
     }
 
-    /// Kills the member that leads, and starts it again when the others take writes. How long that took them.
-    pub async fn lose_leader(&mut self) -> Duration {
-        let (leader, _) = self.leader().await.expect("a leader");
-        let killed = Instant::now();
-        self.processes[leader].kill().expect("it runs");
-        self.connect().await;
-        let took = killed.elapsed();
-        self.processes[leader].wait().expect("it has ended");
-        self.processes[leader] = self.spawn(leader);
-        while status(&channel(&self.addresses[leader])).await.is_none_or(|told| told.leader == 0) {
-            assert!(killed.elapsed() < START, "a member does not come back");
-            tokio::time::sleep(LOOK).await;
-        }
-        took
+    /// Starts a killed member on its existing data.
+    pub fn restart(&mut self, nth: usize) {
+        self.processes[nth] = self.spawn(nth);
     }
 }
 
@@ -129,8 +133,7 @@ impl Drop for Members {
     }
 }
 
-/// A connection to the leader, which spares its members the passing on of calls. More connections, or some to each
-/// member, make no load faster where all share a few processors, and cost more of them.
+/// A connection to one member. Loads use the leader, so that no call has to be forwarded.
 pub struct Etcd(Channel);
 
 impl Driver for Etcd {
@@ -191,6 +194,14 @@ struct Header {
     member_id: u64,
     #[prost(int64, tag = "3")]
     revision: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Compaction {
+    #[prost(int64, tag = "1")]
+    revision: i64,
+    #[prost(bool, tag = "2")]
+    physical: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -1,5 +1,6 @@
 //! What was measured, in words, as ratios, and for other programs.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde_json::{Value, json};
@@ -45,21 +46,23 @@ impl Figure {
     /// Of what was spent, what comes to each call: microseconds of processor time of the servers, those of this
     /// process, and bytes written to disk.
     fn spent(&self) -> [f64; 3] {
-        let Seen { servers, client, latencies, .. } = &self.seen;
-        let calls = latencies.count() as f64 * self.workload.work.weight() as f64;
-        let us = |spent: &crate::load::Spent| spent.processor.as_secs_f64() * 1e6;
-        [us(servers), us(client), servers.written as f64].map(|sum| sum / calls)
+        let Seen { servers, client, latencies, total_steps, disk_bytes, .. } = &self.seen;
+        let weight = self.workload.work.weight();
+        let calls = (latencies.count() * weight) as f64;
+        let [servers, client] = [servers, client].map(|time| time.as_secs_f64() * 1e6 / calls);
+        [servers, client, *disk_bytes as f64 / (total_steps * weight) as f64]
     }
 
     fn json(&self) -> Value {
         let [servers_us, client_us, disk_bytes] = self.spent();
-        let (in_flight, offered) = match self.pace {
-            Pace::InFlight(callers) => (Some(callers), None),
-            Pace::Rate(rate) => (None, Some(rate)),
+        let (clients, in_flight, offered) = match self.pace {
+            Pace::InFlight(callers) => (1, Some(callers), None),
+            Pace::Clients(clients) => (clients, Some(clients), None),
+            Pace::Rate(rate) => (1, None, Some(rate)),
         };
         json!({
             "system": self.system.name(), "load": self.workload.name,
-            "in_flight": in_flight, "offered_per_second": offered,
+            "clients": clients, "in_flight": in_flight, "offered_per_second": offered,
             "per_second": self.rate(), "rounds_per_second": self.rates,
             "p50_ms": self.ms(0.5), "p99_ms": self.ms(0.99), "p999_ms": self.ms(0.999), "max_ms": self.ms(1.0),
             "servers_us": servers_us, "client_us": client_us, "disk_bytes": disk_bytes,
@@ -93,6 +96,7 @@ impl fmt::Display for Pace {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Pace::InFlight(callers) => write!(to, "{callers} in flight"),
+            Pace::Clients(clients) => write!(to, "{clients} clients"),
             Pace::Rate(rate) => write!(to, "at {rate}/s"),
         }
     }
@@ -115,6 +119,16 @@ impl Figures {
 
     pub fn json(&self) -> Vec<Value> {
         self.0.iter().map(Figure::json).collect()
+    }
+
+    /// The highest peak RSS of a server, by system.
+    pub fn peak_memory(&self) -> BTreeMap<&'static str, u64> {
+        let mut peaks = BTreeMap::new();
+        for figure in &self.0 {
+            let peak = peaks.entry(figure.system.name()).or_default();
+            *peak = figure.seen.peak_memory.max(*peak);
+        }
+        peaks
     }
 
     fn find(&self, system: System, load: &str, pace: Pace) -> Option<&Figure> {

@@ -1,70 +1,161 @@
-//! For how long nobody can write when the process is killed that leads.
+//! Failover time: from SIGKILL of the leader to the next acknowledged write.
+//!
+//! The same code polls both systems, with plain gRPC puts to the two surviving nodes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use bench::Latencies;
-use cluster::{Cluster, Stage, patient};
-use kvcore::api::{CallOptions, Client};
+use cluster::{Cluster, Stage, eventually};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use kvcore::types::Token;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::Runtime;
+use tokio::time::{interval, sleep, timeout};
 
-use crate::etcd::Members;
+use crate::etcd::{Etcd, Members};
+use crate::grpc::{Plain, channel};
+use crate::load::Driver;
+use crate::operation::Operation;
 use crate::workload::System;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 const KEY: &str = "written";
 
-/// How long it took after each kill until a write was acknowledged, in milliseconds, by system.
+/// A three-node cluster whose nodes can be killed.
+trait Target {
+    type Client: Driver;
+
+    fn client_of(&self, node: usize) -> Self::Client;
+    /// The node that leads writes of [`KEY`].
+    fn find_leader(&self, runtime: &Runtime) -> usize;
+    /// Returns when the process has exited.
+    fn kill_node(&mut self, node: usize);
+    /// Returns when the node has rejoined.
+    fn restart_node(&mut self, node: usize, runtime: &Runtime);
+}
+
+/// Sorted failover times in milliseconds, by system.
 pub fn run(
     runtime: &Runtime,
     systems: &[System],
     etcd: &Path,
     kills: usize,
 ) -> BTreeMap<&'static str, Vec<f64>> {
-    let pauses = systems.iter().map(|system| {
+    let times = systems.iter().map(|system| {
         let stage = Stage::new();
-        let mut pauses: Vec<Duration> = if *system == System::Etcd {
-            let mut members = Members::start(etcd, stage.path());
-            runtime.block_on(async {
-                members.connect().await;
-                let mut pauses = Vec::new();
-                while pauses.len() < kills {
-                    pauses.push(members.lose_leader().await);
-                }
-                pauses
-            })
+        let mut times = if *system == System::Etcd {
+            measure(Members::start(etcd, stage.path()), kills, runtime)
         } else {
-            let mut cluster = Cluster::of(&stage, 3, &[]);
-            cluster.wait_even(PATIENCE);
-            let client = patient(&cluster.endpoints());
-            (0..kills).map(|_| lose_leader(&mut cluster, &client)).collect()
+            let cluster = Cluster::of(&stage, 3, &[]);
+            cluster.wait_even(TIMEOUT);
+            measure(cluster, kills, runtime)
         };
-        pauses.sort_unstable();
-        let mut all = Latencies::default();
-        pauses.iter().for_each(|pause| all.note(*pause));
-        let [half, most, worst] = [0.5, 0.95, 1.0].map(|part| all.quantile(part));
-        let name = system.name();
-        println!("{name:<9}leader killed {kills} times: writes again after {half:.2?} in half of all cases, {most:.2?} in 95 of 100, {worst:.2?} at worst");
-        (name, pauses.into_iter().map(|pause| pause.as_secs_f64() * 1e3).collect())
+        times.sort_by(f64::total_cmp);
+        println!("{:<9}failover times in ms: {times:.0?}", system.name());
+        (system.name(), times)
     });
-    pauses.collect()
+    times.collect()
 }
 
-/// Kills the node that leads the key's partition, and starts it again when the others take writes. How long that took them.
-fn lose_leader(cluster: &mut Cluster, client: &Client) -> Duration {
-    let write = || client.put(KEY.into(), "yes".into(), CallOptions::default()).wait();
-    write().expect("a write");
-    let partitions = client.ring().wait().expect("the ring").partitions;
-    let partition = Token::of(KEY.as_bytes()).partition(partitions);
-    let leads = |nth: &usize| cluster.seats[*nth].led().is_ok_and(|led| led.contains(&partition));
-    let leader = (0..3).find(leads).expect("a leader");
-    let killed = Instant::now();
-    cluster.seats[leader].kill();
-    write().expect("a write");
-    let took = killed.elapsed();
-    cluster.seats[leader].start();
-    cluster.wait_even(PATIENCE);
-    took
+fn measure(mut target: impl Target, kills: usize, runtime: &Runtime) -> Vec<f64> {
+    let mut random = SmallRng::seed_from_u64(7);
+    let mut times = Vec::new();
+    while times.len() < kills {
+        let leader = target.find_leader(runtime);
+        // A varying duration keeps the kill from falling on a fixed phase of the heartbeat.
+        let until = Instant::now() + Duration::from_millis(random.random_range(1000..1500));
+        let survivors = runtime.block_on(async {
+            let survivors = [1, 2].map(|offset| target.client_of((leader + offset) % 3));
+            while Instant::now() < until {
+                poll(&survivors).await;
+                sleep(POLL_INTERVAL).await;
+            }
+            survivors
+        });
+        if target.find_leader(runtime) != leader {
+            continue;
+        }
+        let killed = Instant::now();
+        target.kill_node(leader);
+        runtime.block_on(poll(&survivors));
+        times.push(killed.elapsed().as_secs_f64() * 1e3);
+        target.restart_node(leader, runtime);
+    }
+    times
+}
+
+/// Starts a put on every node at each interval until one succeeds. Attempts overlap, so one that
+/// was forwarded to the dead leader does not delay the next.
+async fn poll(nodes: &[impl Driver]) {
+    let started = Instant::now();
+    let (mut ticks, mut attempts) = (interval(POLL_INTERVAL), FuturesUnordered::new());
+    loop {
+        tokio::select! {
+            _ = ticks.tick() => {
+                assert!(started.elapsed() < TIMEOUT, "no write succeeded in {TIMEOUT:?}");
+                for node in nodes {
+                    let put = Operation::Put(KEY.into(), "yes".into());
+                    attempts.push(timeout(ATTEMPT_TIMEOUT, node.call(0, put)));
+                }
+            }
+            Some(outcome) = attempts.next() => {
+                if matches!(outcome, Ok(Ok(_))) {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+impl Target for Members {
+    type Client = Etcd;
+
+    fn client_of(&self, node: usize) -> Etcd {
+        self.client(node)
+    }
+
+    fn find_leader(&self, runtime: &Runtime) -> usize {
+        runtime.block_on(self.leader())
+    }
+
+    fn kill_node(&mut self, node: usize) {
+        self.kill(node);
+    }
+
+    fn restart_node(&mut self, node: usize, runtime: &Runtime) {
+        self.restart(node);
+        runtime.block_on(async { poll(&[self.client(node)]).await });
+    }
+}
+
+impl Target for Cluster {
+    type Client = Plain;
+
+    fn client_of(&self, node: usize) -> Plain {
+        Plain(vec![channel(&self.seats[node].address)])
+    }
+
+    fn find_leader(&self, _: &Runtime) -> usize {
+        eventually(TIMEOUT, "a leader", || {
+            let partition = Token::of(KEY.as_bytes()).partition(self.ring()?.partitions);
+            let mut nodes = self.seats.iter();
+            nodes
+                .position(|node| node.led().is_ok_and(|led| led.contains(&partition)))
+                .ok_or_else(|| "no node leads the partition".to_owned())
+        })
+    }
+
+    fn kill_node(&mut self, node: usize) {
+        self.seats[node].kill();
+    }
+
+    fn restart_node(&mut self, node: usize, _: &Runtime) {
+        self.seats[node].start();
+        self.wait_even(TIMEOUT);
+    }
 }

@@ -5,13 +5,14 @@ use std::future::Future;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bench::{Latencies, processor, written};
+use bench::Latencies;
 use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use crate::operation::{Data, Operation};
+use crate::usage::cpu_time;
 use crate::work::{Caller, Work};
 
 /// The least time between two looks at who is due.
@@ -36,6 +37,8 @@ pub trait Driver {
 pub enum Pace {
     /// So many callers take one step after the other.
     InFlight(usize),
+    /// Like `InFlight`, but each caller has its own client and connections.
+    Clients(usize),
     /// So many steps begin every second, whether or not those before have ended. A late one is counted from when
     /// it was due, or a stall would hide the steps that it held up (Tene, "How not to measure latency").
     Rate(u32),
@@ -65,56 +68,35 @@ pub struct Seen {
     pub reason: Option<String>,
     /// How long the callers were watched.
     pub span: Duration,
-    /// What all servers spent in that time.
-    pub servers: Spent,
-    /// What this process spent.
-    pub client: Spent,
-}
-
-/// What processes spend.
-#[derive(Clone, Copy, Default)]
-pub struct Spent {
-    /// Processor time.
-    pub processor: Duration,
-    /// Bytes that reached the disk meanwhile, whoever sent them.
-    pub written: u64,
-}
-
-impl Spent {
-    fn by(pids: &[u32]) -> Spent {
-        let processor = pids.iter().map(|pid| processor(*pid)).sum();
-        Spent { processor, written: written(&std::env::temp_dir()) }
-    }
-
-    fn since(self, before: Spent) -> Spent {
-        Spent {
-            processor: self.processor.saturating_sub(before.processor),
-            written: self.written.saturating_sub(before.written),
-        }
-    }
-
-    fn and(self, other: Spent) -> Spent {
-        Spent { processor: self.processor + other.processor, written: self.written + other.written }
-    }
+    /// CPU time of all servers in that time.
+    pub servers: Duration,
+    /// CPU time of this process.
+    pub client: Duration,
+    /// All successful steps, including those before and after the measured interval.
+    pub total_steps: u64,
+    /// Bytes written to the device for `total_steps`. Set by the owner of the cluster.
+    pub disk_bytes: u64,
+    /// The highest peak RSS of a server. Set by the owner of the cluster.
+    pub peak_memory: u64,
 }
 
 /// From when on things count, and what had been spent by then.
 struct Watch<'a> {
     servers: &'a [u32],
     begun: Instant,
-    before: (Spent, Spent),
+    before: (Duration, Duration),
 }
 
 impl<'a> Watch<'a> {
     fn begin(servers: &'a [u32]) -> Watch<'a> {
-        let before = (Spent::by(servers), Spent::by(&[std::process::id()]));
+        let before = (cpu_time(servers), cpu_time(&[std::process::id()]));
         Watch { servers, begun: Instant::now(), before }
     }
 
     fn end(self, seen: &mut Seen) {
         seen.span = self.begun.elapsed();
-        seen.servers = Spent::by(self.servers).since(self.before.0);
-        seen.client = Spent::by(&[std::process::id()]).since(self.before.1);
+        seen.servers = cpu_time(self.servers).saturating_sub(self.before.0);
+        seen.client = cpu_time(&[std::process::id()]).saturating_sub(self.before.1);
     }
 }
 
@@ -122,7 +104,9 @@ impl Load {
     /// Puts the load on a system with these processes, and watches.
     pub async fn run(self, driver: &impl Driver, data: &Data, servers: &[u32]) -> Seen {
         match self.pace {
-            Pace::InFlight(callers) => self.keep(callers, driver, data, servers).await,
+            Pace::InFlight(callers) | Pace::Clients(callers) => {
+                self.keep(callers, driver, data, servers).await
+            }
             Pace::Rate(rate) => self.follow(rate, driver, data, servers).await,
         }
     }
@@ -137,10 +121,11 @@ impl Load {
         let (counts, ends) = (Cell::new(false), Cell::new(false));
         let seen = RefCell::new(Seen::default());
         let work = async |number| {
-            let mut caller = Caller::new(number);
+            let mut caller = Caller::new(number, data);
             while !ends.get() {
                 let begun = Instant::now();
                 let outcome = caller.step(self.work, data, driver).await;
+                seen.borrow_mut().total_steps += u64::from(outcome.is_ok());
                 if counts.get() {
                     seen.borrow_mut().note(begun, outcome);
                 }
@@ -167,8 +152,9 @@ impl Load {
         let callers = RefCell::new((Vec::new(), 0));
         let counted_from = Instant::now() + self.warm_up;
         let work = async |due| {
-            let mut caller = hire(&mut callers.borrow_mut());
+            let mut caller = hire(&mut callers.borrow_mut(), data);
             let outcome = caller.step(self.work, data, driver).await;
+            seen.borrow_mut().total_steps += u64::from(outcome.is_ok());
             if due >= counted_from {
                 seen.borrow_mut().note(due, outcome);
             }
@@ -197,10 +183,10 @@ impl Load {
 }
 
 /// Somebody who has nothing to do, or somebody new.
-fn hire((idle, hired): &mut (Vec<Caller>, usize)) -> Caller {
+fn hire((idle, hired): &mut (Vec<Caller>, usize), data: &Data) -> Caller {
     idle.pop().unwrap_or_else(|| {
         *hired += 1;
-        Caller::new(*hired)
+        Caller::new(*hired, data)
     })
 }
 
@@ -240,8 +226,11 @@ impl Seen {
         self.failed += other.failed;
         self.reason = self.reason.take().or(other.reason);
         self.span += other.span;
-        self.servers = self.servers.and(other.servers);
-        self.client = self.client.and(other.client);
+        self.servers += other.servers;
+        self.client += other.client;
+        self.total_steps += other.total_steps;
+        self.disk_bytes += other.disk_bytes;
+        self.peak_memory = self.peak_memory.max(other.peak_memory);
     }
 
     /// Steps a second.

@@ -1,11 +1,9 @@
-//! The same load on distkv and on etcd in one run: three nodes of each, one system after the other, all with the load on
-//! the same machine.
+//! Runs the same workloads on three-node clusters of distkv and etcd, one cluster at a time.
 //!
-//! Each round measures every system anew, in the opposite order of the round before. What is told last are ratios: only
-//! they mean something on another machine.
+//! One invocation is one step of `make bench` and writes one JSON file. `docs/benchmarks.md` describes the method.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
-#![allow(clippy::indexing_slicing)]
+#![allow(clippy::indexing_slicing, clippy::print_stderr)]
 
 mod distkv;
 mod etcd;
@@ -17,14 +15,16 @@ mod load;
 mod machine;
 mod operation;
 mod plan;
+mod publish;
 mod systems;
+mod table;
+mod usage;
 mod work;
 mod workload;
 mod zipf;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::process::ExitCode;
 
 use clap::Parser;
 use serde_json::{Value, json};
@@ -37,65 +37,110 @@ use workload::System;
 /// Compares distkv with etcd.
 #[derive(Parser)]
 struct CommandLine {
-    /// What is called, and how
-    #[arg(long, value_enum, value_delimiter = ',', default_values = ["etcd", "distkv"])]
+    /// Systems to measure [default: etcd,distkv; with --table also grpc]
+    #[arg(long, value_enum, value_delimiter = ',')]
     systems: Vec<System>,
-    /// How often each is measured
+    /// How often each workload is measured
     #[arg(long, default_value_t = 1)]
     rounds: usize,
-    /// Where all figures go, for other programs
+    /// File to write the results to
     #[arg(long)]
     json: Option<PathBuf>,
-    /// How distkv does as it grows, instead
+    /// Mark the results for publication; refuses etcd older than 3.6 and a PGO build
     #[arg(long)]
+    publish: bool,
+    /// Measure gets and sustained puts with 256 calls in flight
+    #[arg(long, group = "step")]
+    headline: bool,
+    /// Measure the workloads of the published table, each at its own concurrency
+    #[arg(long, group = "step")]
+    table: bool,
+    /// Measure distkv alone by partition count, key count and value size
+    #[arg(long, group = "step")]
     growth: bool,
-    /// For how long writes stop when the leader is killed, so many times, instead
-    #[arg(long)]
+    /// Measure this many sizes of each --growth series; the fifth has 1,024 partitions or 10 million keys
+    #[arg(long, default_value_t = 5)]
+    growth_sizes: usize,
+    /// Measure failover time over this many leader kills
+    #[arg(long, group = "step")]
     kills: Option<usize>,
     #[command(flatten)]
     plan: Plan,
 }
 
-fn main() {
-    let mut line = CommandLine::parse();
-    let machine = Machine::here(&std::env::temp_dir());
+fn main() -> ExitCode {
+    match run(CommandLine::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("compare: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(mut line: CommandLine) -> Result<(), String> {
+    if line.systems.is_empty() {
+        line.systems = vec![System::Etcd, System::Distkv];
+        line.systems.extend(line.table.then_some(System::Grpc));
+    }
+    let etcd_version = check(&line)?;
+    let plan = &line.plan;
+    let mut results = json!({
+        "machine": Machine::here(&std::env::temp_dir()),
+        "etcd_version": etcd_version,
+        "publish": line.publish,
+        "keys": plan.keys,
+        "seconds": plan.seconds,
+    });
     // One thread is enough for every load here, and leaves the processors to the servers.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     if line.growth {
-        let points = growth::run(&runtime, Duration::from_secs_f64(line.plan.seconds));
-        return write(line.json, &json!({ "machine": machine, "growth": points }));
-    }
-    if let Some(kills) = line.kills {
-        let pauses = kills::run(&runtime, &line.systems, &line.plan.etcd, kills);
-        return write(line.json, &json!({ "machine": machine, "kills": pauses }));
-    }
-    let (mut figures, mut memory) = (Figures::default(), BTreeMap::<_, u64>::new());
-    for _ in 0..line.rounds {
-        for &system in &line.systems {
-            let (round, peak) = systems::run(system, &line.plan, &runtime);
-            figures.add(round);
-            let most = memory.entry(system.name()).or_default();
-            *most = peak.max(*most);
+        results["growth"] = json!(growth::run(&runtime, plan, line.growth_sizes));
+    } else if let Some(kills) = line.kills {
+        results["kills"] = json!(kills::run(&runtime, &line.systems, &plan.etcd, kills));
+    } else {
+        let mut figures = Figures::default();
+        for _ in 0..line.rounds {
+            figures.add(if line.headline {
+                table::headline(&line.systems, plan, &runtime)
+            } else if line.table {
+                table::rows(&line.systems, plan, &runtime)
+            } else {
+                plan.measure(&line.systems, &runtime)
+            });
+            line.systems.reverse();
         }
-        line.systems.reverse();
+        println!();
+        let memory = figures.peak_memory();
+        for (system, peak) in &memory {
+            println!("{system}: peak RSS of a server {} MiB, mapped files included", peak >> 20);
+        }
+        results["rounds"] = json!(line.rounds);
+        results["peak_memory"] = json!(memory);
+        results["figures"] = Value::Array(figures.json());
+        figures.print_ratios();
+        if !line.table {
+            figures.print_summary();
+        }
     }
-    println!();
-    for (system, peak) in &memory {
-        println!("{system}: at most {} MiB of memory in a process", peak >> 20);
-    }
-    let all = json!({
-        "machine": machine,
-        "rounds": line.rounds,
-        "peak_memory": memory,
-        "figures": figures.json(),
-    });
-    write(line.json, &all);
-    figures.print_ratios();
-    figures.print_summary();
+    let Some(path) = line.json else { return Ok(()) };
+    std::fs::write(&path, format!("{results:#}\n"))
+        .map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
-fn write(path: Option<PathBuf>, figures: &Value) {
-    if let Some(path) = path {
-        std::fs::write(path, format!("{figures:#}\n")).expect("the figures are written");
+/// Checks the preconditions of the run. Returns etcd's version if the run uses etcd.
+fn check(line: &CommandLine) -> Result<Option<String>, String> {
+    let uses_etcd = !line.growth && line.systems.contains(&System::Etcd);
+    let version = uses_etcd.then(|| publish::etcd_version(&line.plan.etcd)).transpose()?;
+    if let Some(version) = &version {
+        println!("etcd version {version}");
     }
+    if line.publish {
+        version.as_deref().map_or(Ok(()), publish::check_etcd)?;
+        publish::check_build(cluster::binary())?;
+        if line.headline {
+            publish::check_headline(line.plan.seconds, line.plan.keys)?;
+        }
+    }
+    Ok(version)
 }

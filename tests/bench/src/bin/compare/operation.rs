@@ -46,6 +46,7 @@ pub struct Data {
     pub inserted: Cell<u64>,
     /// Those whose leader is in this process.
     pub near: Vec<u64>,
+    seed: Cell<u64>,
     noise: Bytes,
     popular: Zipf,
 }
@@ -56,7 +57,13 @@ impl Data {
         SmallRng::seed_from_u64(7).fill_bytes(&mut noise);
         let (inserted, noise) = (Cell::new(keys), noise.into());
         let popular = Zipf::new(keys);
-        Data { keys, value_bytes, inserted, near: Vec::new(), noise, popular }
+        Data { keys, value_bytes, inserted, near: Vec::new(), seed: Cell::new(0), noise, popular }
+    }
+
+    /// A new seed for each caller. With a repeated seed a load would access exactly the keys that
+    /// the previous one left in the caches.
+    pub fn next_seed(&self) -> u64 {
+        self.seed.replace(self.seed.get() + 1)
     }
 
     /// A key: its number, and bytes that cannot be compressed.

@@ -7,11 +7,13 @@ use clap::Args;
 use futures::future::join_all;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use tokio::runtime::Runtime;
 
 use crate::figures::Figure;
 use crate::load::{Driver, Load, Pace};
 use crate::operation::{Data, Operation};
-use crate::workload::{System, WORKLOADS, Workload};
+use crate::systems::Deployment;
+use crate::workload::{System, VALUE_BYTES, WORKLOADS, Workload};
 
 /// Keys with large values.
 const LARGE_KEYS: u64 = 1000;
@@ -25,6 +27,9 @@ pub struct Plan {
     /// Calls that are under way at once
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64, 256, 1024])]
     in_flight: Vec<usize>,
+    /// Also this many separate clients, each with its own connections and one call in flight
+    #[arg(long, value_delimiter = ',')]
+    clients: Vec<usize>,
     /// Also puts and gets at fixed rates: this many a second, then twice as many, until the system falls behind
     #[arg(long)]
     from_rate: Option<u32>,
@@ -43,50 +48,49 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Keys of 100 bytes with values of 256.
-    pub fn data(&self) -> Data {
-        Data::new(self.keys, 256)
+    /// The keys and values of a workload.
+    pub fn data(&self, workload: &Workload) -> Data {
+        let keys = if workload.value_bytes == VALUE_BYTES { self.keys } else { LARGE_KEYS };
+        Data::new(keys, workload.value_bytes)
     }
 
-    /// Puts each load on a system, one after the other.
-    pub async fn measure(
-        &self,
-        system: System,
-        driver: &impl Driver,
-        mut data: Data,
-        servers: &[u32],
-    ) -> Vec<Figure> {
+    /// Whether `--loads` selects a workload.
+    pub fn includes(&self, workload: &str) -> bool {
+        self.loads.is_empty() || self.loads.iter().any(|name| name == workload)
+    }
+
+    /// A workload with this plan's warm-up and duration.
+    pub fn load(&self, workload: &Workload, pace: Pace) -> Load {
+        let [warm_up, span] = [self.warm_up, self.seconds].map(Duration::from_secs_f64);
+        Load { work: workload.work, pace, warm_up, span }
+    }
+
+    /// Measures each selected workload at every concurrency and rate, on a fresh cluster of each system.
+    pub fn measure(&self, systems: &[System], runtime: &Runtime) -> Vec<Figure> {
         let mut figures = Vec::new();
-        let named = |load: &&Workload| {
-            load.is_for(system)
-                && (self.loads.is_empty() || self.loads.iter().any(|name| name == load.name))
-        };
-        for workload in WORKLOADS.iter().filter(named) {
-            if workload.value_bytes != data.value_bytes {
-                data = Data::new(LARGE_KEYS, workload.value_bytes);
-                fill(&data, 0, driver).await;
-            }
-            let mut measure = async |pace| {
-                let (warm_up, span) = (self.warm_up, self.seconds);
-                let [warm_up, span] = [warm_up, span].map(Duration::from_secs_f64);
-                let load = Load { work: workload.work, pace, warm_up, span };
-                let seen = load.run(driver, &data, servers).await;
-                let rate = seen.rate();
-                let figure = Figure::new(system, workload, pace, seen);
-                println!("{figure}");
-                figures.push(figure);
-                rate
-            };
-            for &in_flight in &self.in_flight {
-                measure(Pace::InFlight(in_flight)).await;
-            }
-            let Some(mut rate) =
-                self.from_rate.filter(|_| ["puts", "gets"].contains(&workload.name))
-            else {
-                continue;
-            };
-            while measure(Pace::Rate(rate)).await > 0.95 * f64::from(rate) {
-                rate *= 2;
+        for workload in WORKLOADS.iter().filter(|workload| self.includes(workload.name)) {
+            for &system in systems.iter().filter(|system| workload.is_for(**system)) {
+                let deployment = Deployment::start(system, workload, self, runtime);
+                let mut measure = |pace| {
+                    let figure = deployment.measure(workload, self.load(workload, pace));
+                    let rate = figure.seen.rate();
+                    figures.push(figure);
+                    rate
+                };
+                for &in_flight in &self.in_flight {
+                    measure(Pace::InFlight(in_flight));
+                }
+                for &clients in &self.clients {
+                    measure(Pace::Clients(clients));
+                }
+                if let Some(mut rate) = self.from_rate
+                    && ["puts", "gets"].contains(&workload.name)
+                {
+                    while measure(Pace::Rate(rate)) > 0.95 * f64::from(rate) {
+                        rate *= 2;
+                    }
+                }
+                deployment.stop();
             }
         }
         figures
@@ -99,7 +103,7 @@ pub async fn fill(data: &Data, from: u64, driver: &impl Driver) {
     // etcd takes no more than 1.5 MiB at once.
     const BATCH_BYTES: usize = 1 << 20;
     let all: Vec<u64> = (from..data.keys).collect();
-    let batches: Vec<_> = all.chunks((BATCH_BYTES / data.value_bytes).clamp(1, 50)).collect();
+    let batches: Vec<_> = all.chunks((BATCH_BYTES / data.value_bytes).clamp(1, 100)).collect();
     let writer = async |writer: usize| {
         let mut chance = SmallRng::seed_from_u64(writer as u64);
         for batch in batches.iter().skip(writer).step_by(WRITERS) {

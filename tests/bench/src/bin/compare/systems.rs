@@ -1,9 +1,9 @@
-//! Starts a system, has it measured, and ends it.
+//! A three-node cluster of either system, started and filled for one workload.
 
 use std::thread;
 use std::time::Duration;
 
-use bench::peak_memory;
+use bench::{peak_memory, written};
 use cluster::{Cluster, Seat, Stage, eventually, patient};
 use kvcore::api::{CallOptions, Client, Consistency, Node};
 use tokio::runtime::Runtime;
@@ -11,74 +11,139 @@ use tokio::runtime::Runtime;
 use crate::etcd::Members;
 use crate::figures::Figure;
 use crate::grpc::{Plain, channel};
-use crate::operation::Data;
+use crate::load::{Driver, Load, Pace};
+use crate::operation::{Data, Operation};
 use crate::plan::{Plan, fill};
-use crate::workload::System;
+use crate::usage::wait_idle;
+use crate::workload::{System, Workload};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What was seen of a system, and the most memory that any of its processes ever had, in bytes.
-pub fn run(system: System, plan: &Plan, runtime: &Runtime) -> (Vec<Figure>, u64) {
-    let stage = Stage::new();
-    let most = |pids: &[u32]| pids.iter().map(|pid| peak_memory(*pid)).max().unwrap_or_default();
-    if system == System::Etcd {
-        let members = Members::start(&plan.etcd, stage.path());
-        let pids = members.pids();
-        let figures = runtime.block_on(async {
-            let etcd = members.connect().await;
-            let data = plan.data();
-            fill(&data, 0, &etcd).await;
-            plan.measure(system, &etcd, data, &pids).await
-        });
-        return (figures, most(&pids));
+/// A running cluster that holds a workload's keys.
+pub struct Deployment<'a> {
+    system: System,
+    runtime: &'a Runtime,
+    data: Data,
+    servers: Servers,
+    /// Last, so that the directory outlives the servers.
+    _stage: Stage,
+}
+
+enum Servers {
+    Etcd(Members),
+    /// Server processes, and the node in this process if there is one.
+    Distkv(Cluster, Option<Node>),
+}
+
+/// Clients that share no connection. Callers are assigned to them round-robin.
+struct Clients<D>(Vec<D>);
+
+impl<D: Driver> Driver for Clients<D> {
+    async fn call(&self, caller: usize, operation: Operation) -> Result<u64, String> {
+        self.0[caller % self.0.len()].call(caller, operation).await
     }
-    let mut cluster = Cluster::of(&stage, if system == System::Embedded { 2 } else { 3 }, &[]);
-    let pids: Vec<u32> = cluster.seats.iter().map(Seat::pid).collect();
-    let figures = match system {
-        System::Embedded => {
-            let node = cluster.member(stage.path());
-            wait_even(&node);
-            let client = node.client().expect("the node is open");
-            let figures = runtime.block_on(async {
-                let mut data = plan.data();
-                fill(&data, 0, &client).await;
-                data.near = (0..plan.keys).filter(|nth| is_near(&client, &data, *nth)).collect();
-                plan.measure(system, &client, data, &pids).await
-            });
-            node.close().expect("the node ends");
-            figures
-        }
-        _ => {
-            cluster.wait_even(PATIENCE);
-            let client = patient(&cluster.endpoints());
-            let figures = runtime.block_on(async {
-                let data = plan.data();
-                fill(&data, 0, &client).await;
-                if system == System::Grpc {
-                    let channels = cluster.seats.iter().map(|seat| channel(&seat.address));
-                    plan.measure(system, &Plain(channels.collect()), data, &pids).await
-                } else {
-                    plan.measure(system, &client, data, &pids).await
+}
+
+impl<'a> Deployment<'a> {
+    /// Starts a cluster in empty directories and writes every key once.
+    pub fn start(system: System, workload: &Workload, plan: &Plan, runtime: &'a Runtime) -> Self {
+        let stage = Stage::new();
+        let mut data = plan.data(workload);
+        let servers = match system {
+            System::Etcd => {
+                let members = Members::start(&plan.etcd, stage.path());
+                runtime.block_on(async { fill(&data, 0, &members.connect().await).await });
+                Servers::Etcd(members)
+            }
+            System::Embedded => {
+                let cluster = Cluster::of(&stage, 2, &[]);
+                let node = cluster.member(stage.path());
+                wait_even(&node);
+                let client = node.client().expect("the node is open");
+                runtime.block_on(fill(&data, 0, &client));
+                data.near = (0..data.keys).filter(|nth| is_near(&client, &data, *nth)).collect();
+                Servers::Distkv(cluster, Some(node))
+            }
+            System::Distkv | System::Grpc => {
+                let cluster = Cluster::of(&stage, 3, &[]);
+                cluster.wait_even(TIMEOUT);
+                let client = patient(&cluster.endpoints());
+                runtime.block_on(fill(&data, 0, &client));
+                client.close();
+                Servers::Distkv(cluster, None)
+            }
+        };
+        Deployment { system, runtime, data, servers, _stage: stage }
+    }
+
+    /// Lets the cluster settle, runs one load with new clients and prints the result.
+    pub fn measure(&self, workload: &'static Workload, load: Load) -> Figure {
+        let (runtime, data) = (self.runtime, &self.data);
+        let pids: Vec<u32> = match &self.servers {
+            Servers::Etcd(members) => {
+                runtime.block_on(members.compact());
+                members.pids()
+            }
+            Servers::Distkv(cluster, _) => cluster.seats.iter().map(Seat::pid).collect(),
+        };
+        wait_idle(&pids);
+        let written_before = written(&std::env::temp_dir());
+        let count = if let Pace::Clients(count) = load.pace { count } else { 1 };
+        let mut seen = match &self.servers {
+            Servers::Etcd(members) => runtime.block_on(async {
+                let leader = members.leader().await;
+                let clients = Clients((0..count).map(|_| members.client(leader)).collect());
+                load.run(&clients, data, &pids).await
+            }),
+            Servers::Distkv(_, Some(node)) => {
+                let clients = (0..count).map(|_| node.client().expect("the node is open"));
+                runtime.block_on(load.run(&Clients(clients.collect()), data, &pids))
+            }
+            Servers::Distkv(cluster, None) if self.system == System::Grpc => {
+                runtime.block_on(async {
+                    let nodes = cluster.seats.iter().cycle().take(count.max(cluster.seats.len()));
+                    let plain = Plain(nodes.map(|node| channel(&node.address)).collect());
+                    load.run(&plain, data, &pids).await
+                })
+            }
+            Servers::Distkv(cluster, None) => {
+                let clients = Clients((0..count).map(|_| patient(&cluster.endpoints())).collect());
+                let seen = runtime.block_on(load.run(&clients, data, &pids));
+                for client in clients.0 {
+                    client.close();
                 }
-            });
-            client.close();
-            figures
+                seen
+            }
+        };
+        if workload.work.writes() {
+            // Flushes and compactions that outlast the load are part of its cost.
+            wait_idle(&pids);
         }
-    };
-    let most = most(&pids);
-    // Not killed: nodes built to count what they do say so as they end.
-    thread::scope(|scope| {
-        for seat in &mut cluster.seats {
-            scope.spawn(|| seat.ask_to_end("TERM"));
+        seen.disk_bytes = written(&std::env::temp_dir()).saturating_sub(written_before);
+        seen.peak_memory = pids.iter().map(|pid| peak_memory(*pid)).max().unwrap_or_default();
+        let figure = Figure::new(self.system, workload, load.pace, seen);
+        println!("{figure}");
+        figure
+    }
+
+    /// Stops the cluster. distkv gets SIGTERM, since instrumented builds write their profile on exit.
+    pub fn stop(self) {
+        let Servers::Distkv(mut cluster, node) = self.servers else { return };
+        if let Some(node) = node {
+            node.close().expect("the node closes");
         }
-    });
-    (figures, most)
+        thread::scope(|scope| {
+            for seat in &mut cluster.seats {
+                scope.spawn(|| seat.ask_to_end("TERM"));
+            }
+        });
+    }
 }
 
 /// Waits until a node in this process leads its share.
 fn wait_even(node: &Node) {
     let client = node.client().expect("the node is open");
-    eventually(PATIENCE, "leaders to be spread evenly", || {
+    eventually(TIMEOUT, "leaders to be spread evenly", || {
         let ring = client.ring().wait().map_err(|error| error.to_string())?;
         let share = usize::from(ring.partitions) * 9 / 10 / 3;
         let even = ring.nodes.len() == 3 && ring.nodes.iter().all(|node| node.leaders >= share);

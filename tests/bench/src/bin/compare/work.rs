@@ -59,6 +59,11 @@ impl Mix {
 }
 
 impl Work {
+    /// Whether it can change the data.
+    pub fn writes(self) -> bool {
+        !matches!(self, Work::Gets(_) | Work::NearGets | Work::Scans)
+    }
+
     /// How many keys a step is about, where each of them counts.
     pub fn weight(self) -> u64 {
         if matches!(self, Work::Batches) { BATCH } else { 1 }
@@ -74,8 +79,8 @@ pub struct Caller {
 }
 
 impl Caller {
-    pub fn new(number: usize) -> Caller {
-        Caller { number, chance: SmallRng::seed_from_u64(number as u64), revision: None }
+    pub fn new(number: usize, data: &Data) -> Caller {
+        Caller { number, chance: SmallRng::seed_from_u64(data.next_seed()), revision: None }
     }
 
     /// Takes a step.
@@ -118,7 +123,7 @@ impl Caller {
             }
             Work::Scans => {
                 let (start, end) = data.any_range(SCAN, chance);
-                call(Operation::Scan(start, end)).await?;
+                there(call(Operation::Scan(start, end)).await?)?;
             }
             Work::Mix(mix) => {
                 let step = if chance.random_bool(mix.share) { mix.usual } else { mix.other };

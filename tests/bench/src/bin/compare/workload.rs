@@ -47,7 +47,7 @@ const ALL: &[System] = &[System::Distkv, System::Embedded, System::Grpc, System:
 const OURS: &[System] = &[System::Distkv, System::Embedded];
 
 const fn load(name: &'static str, work: Work, systems: &'static [System]) -> Workload {
-    Workload { name, work, value_bytes: 256, against: name, systems }
+    Workload { name, work, value_bytes: VALUE_BYTES, against: name, systems }
 }
 
 /// All there are, in the order in which they come.
@@ -73,9 +73,16 @@ pub const WORKLOADS: &[Workload] = &[
     },
 ];
 
+/// The value size of all workloads except the large ones.
+pub const VALUE_BYTES: usize = 256;
 const LARGE: usize = 16 * 1024;
 
 impl Workload {
+    /// Looks up a workload that is known to exist.
+    pub fn named(name: &str) -> &'static Workload {
+        WORKLOADS.iter().find(|workload| workload.name == name).expect("a known workload")
+    }
+
     /// Whether it is for a system.
     pub fn is_for(&self, system: System) -> bool {
         self.systems.contains(&system)
