@@ -1,176 +1,216 @@
-"""Writes the figures of `make bench` into a page: tables between two marks, and plots beside it.
+"""Writes the results of `make bench` into a page: one table, and plots in a directory beside it."""
 
-    report.py PAGE FIGURES.json...
-
-Several files are parts of one whole: each has figures that the others have not.
-"""
-
+import argparse
 import json
-import math
+import statistics
 import sys
 from pathlib import Path
 from typing import Any
 
 import matplotlib
-import matplotlib.pyplot as plt
+from matplotlib.figure import Figure
+from matplotlib.ticker import LogLocator, NullFormatter
 
-Figure = dict[str, Any]
+Record = dict[str, Any]
 
 BEGIN, END = "<!-- figures -->\n", "<!-- end of figures -->\n"
+STEPS = ("headline", "table", "curves", "failover", "growth")
 
 LOADS = {
-    "puts": "puts",
-    "gets": "gets, linearizable",
-    "lease-gets": "gets by lease, over etcd's linearizable ones",
-    "near-gets": "gets by lease from this process, over etcd's linearizable ones",
-    "stale-gets": "stale gets",
-    "batches": "puts in batches of 100",
-    "swaps": "compare and set",
-    "scans": "scans of 100 keys",
-    "ycsb-a": "YCSB A: half reads, half updates",
-    "ycsb-b": "YCSB B: 95 % reads, 5 % updates",
-    "ycsb-c": "YCSB C: reads",
-    "ycsb-d": "YCSB D: 95 % reads of the latest, 5 % inserts",
-    "ycsb-e": "YCSB E: 95 % scans, 5 % inserts",
-    "ycsb-f": "YCSB F: half reads, half read and then written",
-    "large-puts": "puts of 16 KiB",
-    "large-gets": "gets of 16 KiB",
+    "puts": "Puts",
+    "gets": "Linearizable gets",
+    "lease-gets": "Lease gets (etcd: linearizable)",
+    "stale-gets": "Stale gets (etcd: serializable)",
+    "batches": "Puts in batches of 100",
+    "swaps": "Compare-and-set",
+    "scans": "Scans of 100 keys",
+    "ycsb-a": "YCSB A: 50% reads, 50% updates",
+    "ycsb-b": "YCSB B: 95% reads, 5% updates",
+    "ycsb-e": "YCSB E: 95% scans, 5% inserts",
+    "large-puts": "Puts of 16 KiB, 1,000 keys",
 }
-AGAINST = {"lease-gets": "gets", "near-gets": "gets"}
-SYSTEMS = {
-    "distkv": "distkv",
-    "embedded": "distkv, a node in the caller's process",
-    "grpc": "distkv, plain gRPC",
-    "etcd": "etcd",
-}
+BASELINES = {"lease-gets": "gets"}
+SYSTEMS = {"distkv": "distkv, thin client", "grpc": "distkv, plain gRPC", "etcd": "etcd"}
 
 
-def short(figure: float) -> str:
-    """Three digits, without an exponent."""
-    if figure != figure or figure in (0, float("inf")):
-        return "-"
-    return f"{figure:,.0f}" if figure >= 100 else f"{figure:.3g}"
+class ReportError(Exception):
+    """The results are incomplete or must not be published."""
 
 
-def ratio(ours: float | None, theirs: float | None) -> str:
-    return short(ours / theirs) if ours and theirs else "-"
+def check(steps: dict[str, Record]) -> None:
+    """Refuses results that did not pass `compare --publish` or do not belong together."""
+    for name, step in steps.items():
+        if not step.get("publish"):
+            raise ReportError(f"{name}.json was measured without --publish")
+        for result in step.get("figures", []) + step.get("growth", []):
+            # The last fixed rate overloads a system on purpose.
+            if result["failed"] and result["in_flight"]:
+                raise ReportError(f"{name}.json has failed calls; rerun that step: {result}")
+    versions = {step["etcd_version"] for name, step in steps.items() if name != "growth"}
+    if len(versions) != 1:
+        raise ReportError(f"the steps used different etcd versions: {versions}")
 
 
-def table(figures: list[Figure], system: str) -> str:
-    """Each load on a system beside the one on etcd that it is compared with."""
-    etcd = {(one["load"], one["in_flight"]): one for one in figures if one["system"] == "etcd"}
+def number(value: float) -> str:
+    return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
+
+
+def find(step: Record, **fields: object) -> Record:
+    results: list[Record] = step["figures"]
+    for result in results:
+        if fields.items() <= result.items():
+            return result
+    raise ReportError(f"no result for {fields}")
+
+
+def row(title: str, calls: str, ours: float, etcd: float, unit: str, p99: str = "") -> str:
+    """One table row. Higher is better for rates, lower for every other unit."""
+    if not ours or not etcd:
+        raise ReportError(f"nothing was measured for: {title}")
+    ratio = f"{ours / etcd:.2f}"
+    if ours < etcd if unit == "/s" else ours > etcd:
+        ratio = f"**{ratio} (worse)**"
+    return f"| {title} | {calls} | {number(ours)}{unit} | {number(etcd)}{unit} | {ratio} | {p99} |"
+
+
+def concurrency(result: Record) -> str:
+    return f"{result['clients']} x {result['in_flight'] // result['clients']}"
+
+
+def throughput_row(step: Record, ours: Record, suffix: str = "") -> str:
+    load = BASELINES.get(ours["load"], ours["load"])
+    etcd = find(step, system="etcd", load=load, clients=ours["clients"], in_flight=ours["in_flight"])
+    title = LOADS[ours["load"]] + suffix
+    if ours["system"] == "grpc":
+        title += ", plain gRPC"
+    if ours["clients"] > 1:
+        title += ", separate clients"
+    p99 = f"{number(ours['p99_ms'])} / {number(etcd['p99_ms'])}"
+    return row(title, concurrency(ours), ours["per_second"], etcd["per_second"], "/s", p99)
+
+
+def table(steps: dict[str, Record]) -> str:
+    headline, rows, kills = steps["headline"], steps["table"], steps["failover"]["kills"]
+    ours, etcd = (find(headline, system=system, load="puts") for system in ("distkv", "etcd"))
+    keys = f", {headline['keys']:,} keys"
     lines = [
-        f"### {SYSTEMS[system]}\n",
-        "| load | in flight | a second | etcd | ratio | p50 ms | etcd | p99 ms | etcd | ratio "
-        "| CPU us | etcd | disk bytes | etcd |",
-        "|---|---|---|---|---|---|---|---|---|---|---|---|---|---|",
+        "| Workload | Clients x calls in flight | distkv | etcd | Ratio | p99 ms, distkv / etcd |",
+        "|---|---|--:|--:|--:|--:|",
+        throughput_row(headline, ours, f" for {headline['seconds']:g} s{keys}"),
     ]
-    for load, title in LOADS.items():
-        for one in figures:
-            other = etcd.get((AGAINST.get(load, load), one["in_flight"]))
-            if (one["system"], one["load"]) != (system, load) or not one["in_flight"] or not other:
-                continue
-            pair = lambda name: [short(one[name] or 0), short(other[name] or 0)]  # noqa: E731
-            cells = [title, str(one["in_flight"]), *pair("per_second")]
-            cells += [f"**{ratio(one['per_second'], other['per_second'])}**", *pair("p50_ms")]
-            cells += [*pair("p99_ms"), f"**{ratio(one['p99_ms'], other['p99_ms'])}**"]
-            cells += [*pair("servers_us"), *pair("disk_bytes")]
-            lines.append(f"| {' | '.join(cells)} |")
-    return "\n".join(lines) + "\n"
+    for title, field, unit in (
+        ("Disk bytes per put in that run", "disk_bytes", " B"),
+        ("Server CPU time per put in that run", "servers_us", " us"),
+    ):
+        lines.append(row(title, concurrency(ours), ours[field], etcd[field], unit))
+    lines.append(throughput_row(headline, find(headline, system="distkv", load="gets"), keys))
+    lines += [throughput_row(rows, one) for one in rows["figures"] if one["system"] != "etcd"]
+    times = kills["distkv"], kills["etcd"]
+    for name, (left, right) in (
+        ("median", map(statistics.median, times)),
+        ("worst", map(max, times)),
+    ):
+        lines.append(row(f"Failover, {name} of {len(times[0])} kills", "", left, right, " ms"))
+    return "\n".join(lines)
 
 
-def machine(told: dict[str, Any], memory: dict[str, int]) -> str:
-    half, most = told["sync_us"]
-    peaks = ", ".join(f"{name} {peak >> 20} MiB" for name, peak in memory.items())
+def conditions(step: Record) -> str:
+    machine = step["machine"]
+    p50, p99 = machine["sync_us"]
     return (
-        f"{told['processor']}, {told['processors']} processors, {told['memory_gib']} GiB of memory, Linux "
-        f"{told['kernel']}, {told['file_system']}; 4 KiB more of a file are on disk in {half} us in half of all "
-        f"cases, in {most} us in 99 of 100.\n\nMost memory of a server: {peaks}.\n"
+        f"Measured against etcd {step['etcd_version']} on {machine['processor']}, "
+        f"{machine['processors']} cores, {machine['memory_gib']} GiB of memory, "
+        f"Linux {machine['kernel']}, {machine['file_system']}.\n"
+        f"Syncing a 4 KiB append takes {p50} us (p99: {p99} us). Rows without a key count ran for "
+        f"{step['seconds']:g} s on {step['keys']:,} keys.\nThe ratio is distkv over etcd."
     )
 
 
-def plot(figures: list[Figure], load: str, stem: Path) -> None:
-    """Latency over throughput: of callers who wait for their answers, and at fixed rates."""
-    plots, sides = plt.subplots(1, 2, figsize=(11, 4.2), sharey=True)
-    kinds = (("in_flight", "1 to 1,024 callers who wait"), ("offered_per_second", "at fixed rates"))
-    for side, (pace, title) in zip(sides, kinds, strict=True):
+def latency_plot(step: Record, load: str) -> Figure:
+    """Latency over throughput, in a closed loop and at fixed rates."""
+    figure = Figure(figsize=(11, 4.2), layout="tight")
+    figure.suptitle(f"{LOADS[load]}, {step['keys']:,} keys, {step['seconds']:g} s per point")
+    results = [one for one in step["figures"] if one["load"] == load and one["clients"] == 1]
+    levels = sorted({one["in_flight"] for one in results if one["in_flight"]})
+    titles = {
+        "in_flight": f"{', '.join(map(str, levels))} calls in flight",
+        "offered_per_second": "fixed rates, doubled until overload",
+    }
+    panels = figure.subplots(1, 2, sharey=True, squeeze=False)[0]
+    for panel, (field, title) in zip(panels, titles.items(), strict=True):
         for color, (system, name) in enumerate(SYSTEMS.items()):
-            ones = [one for one in figures if (one["system"], one["load"]) == (system, load) and one[pace]]
-            ones.sort(key=lambda one: one[pace])
-            rates = [one["per_second"] for one in ones]
-            for part, style in (("p50_ms", "o-"), ("p99_ms", "o--")):
-                label = name if part == "p50_ms" else None
-                if ones:
-                    side.plot(rates, [one[part] for one in ones], style, color=f"C{color}", label=label, ms=3)
-        side.set(xscale="log", yscale="log", xlabel=f"{load} a second", title=title)
-        side.grid(alpha=0.3, which="both")
-    sides[0].set_ylabel("ms (solid: p50, dashed: p99)")
-    sides[0].legend(fontsize="small")
-    save(plots, stem)
+            points = sorted(
+                (one[field], one["per_second"], one["p50_ms"], one["p99_ms"])
+                for one in results
+                if one["system"] == system and one[field]
+            )
+            if points:
+                _, rates, p50, p99 = zip(*points, strict=True)
+                panel.loglog(rates, p50, "o-", color=f"C{color}", ms=3, label=name)
+                panel.loglog(rates, p99, "o--", color=f"C{color}", ms=3)
+        panel.set(xlabel=f"{load} per second", title=title)
+        panel.xaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
+    panels[0].set_ylabel("ms (solid: p50, dashed: p99)")
+    return figure
 
 
-def save(plots: matplotlib.figure.Figure, stem: Path) -> None:
-    plots.tight_layout()
-    for kind, metadata in (("svg", {"Date": None}), ("png", None)):
-        plots.savefig(stem.with_suffix(f".{kind}"), metadata=metadata, dpi=110)
-    plt.close(plots)
-
-
-def grown(points: list[Figure], stem: Path) -> str:
-    """Puts and gets by what grows: a plot for each, and a table."""
-    kinds = list(dict.fromkeys(point["by"] for point in points))
-    plots, sides = plt.subplots(1, len(kinds), figsize=(11, 3.8))
-    lines = ["| | | in flight | puts a second | p99 ms | gets a second | p99 ms |", "|---|---|---|---|---|---|---|"]
-    for side, by in zip(sides, kinds, strict=True):
-        ours = [point for point in points if point["by"] == by]
+def growth_plot(step: Record) -> Figure:
+    """Throughput by partition count, key count and value size."""
+    figure = Figure(figsize=(11, 3.8), layout="tight")
+    figure.suptitle(f"distkv alone, {step['seconds']:g} s per point")
+    series = list(dict.fromkeys(point["by"] for point in step["growth"]))
+    panels = figure.subplots(1, len(series), sharey=True, squeeze=False)[0]
+    for panel, by in zip(panels, series, strict=True):
+        points = [point for point in step["growth"] if point["by"] == by]
         for load in ("puts", "gets"):
-            line = [(point["at"], point["per_second"]) for point in ours if point["load"] == load]
-            side.plot(*zip(*line, strict=True), "o-", label=load, ms=3)
-        side.set(xscale="log", yscale="log", xlabel=by)
-        side.grid(alpha=0.3, which="both")
-        for at in dict.fromkeys(point["at"] for point in ours):
-            puts, gets = (one for one in ours if one["at"] == at)
-            cells = [by, f"{at:,}", str(puts["in_flight"])]
-            cells += [short(one[name]) for one in (puts, gets) for name in ("per_second", "p99_ms")]
-            lines.append(f"| {' | '.join(cells)} |")
-    sides[0].set_ylabel("a second")
-    sides[0].legend(fontsize="small")
-    save(plots, stem)
-    return f"### As it grows\n\n![{stem.name}]({stem.parent.name}/{stem.name}.svg)\n\n" + "\n".join(lines) + "\n"
+            line = {one["at"]: one["per_second"] for one in points if one["load"] == load}
+            panel.loglog(list(line), list(line.values()), "o-", label=load, ms=3)
+        panel.set(xlabel=by, title=f"{points[0]['in_flight']} calls in flight")
+        panel.set_xticks(sorted({point["at"] for point in points}))
+    panels[0].set_ylabel("operations per second")
+    return figure
 
 
-def killed(pauses: dict[str, list[float]]) -> str:
-    """How long nobody could write."""
-    lines = ["| ms without writes | kills | p50 | p95 | worst |", "|---|---|---|---|---|"]
-    for system, all_of_it in pauses.items():
-        ranks = [all_of_it[max(0, math.ceil(len(all_of_it) * part) - 1)] for part in (0.5, 0.95, 1)]
-        lines.append(f"| {system} | {len(all_of_it)} | {' | '.join(map(short, ranks))} |")
-    return "### When the leader is killed\n\n" + "\n".join(lines) + "\n"
+def save(figure: Figure, stem: Path) -> str:
+    """Writes a plot as SVG and PNG, and returns the Markdown that shows it."""
+    for panel in figure.axes:
+        panel.grid(alpha=0.3)
+        panel.yaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
+        for axis in (panel.xaxis, panel.yaxis):
+            axis.set_major_formatter(lambda value, _: number(value))
+            axis.set_minor_formatter(NullFormatter())
+    figure.axes[0].legend(fontsize="small")
+    figure.savefig(stem.with_suffix(".svg"), metadata={"Date": None})
+    figure.savefig(stem.with_suffix(".png"), dpi=110)
+    return f"![{stem.name}]({stem.parent.name}/{stem.name}.svg)"
 
 
-def main(page: Path, files: list[Path]) -> None:
-    matplotlib.use("agg")
+def write(page: Path, steps: dict[str, Record]) -> None:
+    before, _, rest = page.read_text().partition(BEGIN)
+    _, end, after = rest.partition(END)
+    if not end:
+        raise ReportError(f"{page} lacks the markers {BEGIN.strip()} and {END.strip()}")
+    blocks = [conditions(steps["table"]), table(steps)]
     matplotlib.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "distkv"})
-    parts = [json.loads(file.read_text()) for file in files]
-    figures: list[Figure] = [one for part in parts for one in part.get("figures", [])]
-    memory: dict[str, int] = {}
-    for part in parts:
-        for name, peak in part.get("peak_memory", {}).items():
-            memory[name] = max(peak, memory.get(name, 0))
-    blocks = [machine(parts[0]["machine"], memory)]
     plots = page.with_suffix("")
     plots.mkdir(exist_ok=True)
-    for load in ("puts", "gets"):
-        plot(figures, load, plots / load)
-        blocks.append(f"![{load}]({plots.name}/{load}.svg)\n")
-    measured = {one["system"] for one in figures} - {"etcd"}
-    blocks += [table(figures, system) for system in SYSTEMS if system in measured]
-    blocks += [killed(part["kills"]) for part in parts if "kills" in part]
-    blocks += [grown(part["growth"], plots / "growth") for part in parts if "growth" in part]
-    before, rest = page.read_text().split(BEGIN)
-    after = rest.split(END)[1]
-    page.write_text(before + BEGIN + "\n" + "\n".join(blocks) + "\n" + END + after)
+    blocks += [save(latency_plot(steps["curves"], load), plots / load) for load in ("puts", "gets")]
+    blocks.append(save(growth_plot(steps["growth"]), plots / "growth"))
+    page.write_text(before + BEGIN + "\n" + "\n\n".join(blocks) + "\n\n" + END + after)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("page", type=Path, help="the Markdown page to update")
+    parser.add_argument("results", type=Path, help=f"directory of {'.json, '.join(STEPS)}.json")
+    args = parser.parse_args()
+    try:
+        steps = {name: json.loads((args.results / f"{name}.json").read_text()) for name in STEPS}
+        check(steps)
+        write(args.page, steps)
+    except (OSError, json.JSONDecodeError, ReportError) as error:
+        sys.exit(f"report: {error}")
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), [Path(name) for name in sys.argv[2:]])
+    main()
