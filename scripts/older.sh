@@ -1,32 +1,80 @@
 #!/usr/bin/env bash
-# Prints where the `distkv` program of an older commit is: `scripts/older.sh COMMIT`. What is already a program is taken
-# as it is. Else it is built once, in a work tree of its own in the user's cache; what versions share is compiled once.
+# Builds a part of an older commit once, in the user's cache, and prints its path: `scripts/older.sh COMMIT [PART]`.
+#
+#   program   the `distkv` binary (default); if COMMIT is itself an executable, that is printed
+#   library   the C library, libdistkv.so.0
+#   uniffi    a directory with the generated Kotlin sources
+#   source    the source tree
 set -euo pipefail
 
-[ -f "$1" ] && [ -x "$1" ] && exec realpath "$1"
-
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
-commit=$(git rev-parse --verify --quiet "$1^{commit}") || {
-    echo "older: \`$1\` is neither a program nor a commit" >&2
+fail() {
+    printf 'older: %s\n' "$*" >&2
     exit 1
 }
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/distkv/older
-program=$cache/distkv-$commit
-if [ ! -x "$program" ]; then
-    tree=$cache/tree
+
+[ "$#" -ge 1 ] || fail 'usage: older.sh COMMIT [program|library|uniffi|source]'
+[ "$#" -eq 1 ] && [ -f "$1" ] && [ -x "$1" ] && exec realpath "$1"
+
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+commit=$(git rev-parse --verify --quiet "$1^{commit}") ||
+    fail "'$1' is neither a program nor a commit of this clone; in a shallow clone, run 'git fetch --unshallow'"
+cache=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}/older/$commit
+part=${2:-program}
+case $part in
+program) result=$cache/distkv ;;
+library) result=$cache/libdistkv.so.0 ;;
+uniffi | source) result=$cache/$part ;;
+*) fail "unknown part '$part'" ;;
+esac
+
+extract_source() {
+    rm -rf "$cache/source.new"
+    mkdir "$cache/source.new"
+    git archive "$commit" | tar -x -C "$cache/source.new"
+    # Cargo puts no hash in the file name of a shared library, so under its own name the old one would overwrite the
+    # current one in the shared build directory. The soname comes from build.rs and does not change.
+    sed -i "s/^name = \"distkv\"$/name = \"distkv_$commit\"/" "$cache/source.new/bindings/c/Cargo.toml"
+    mv "$cache/source.new" "$cache/source"
+}
+
+# Shares intermediate files with the current build, so dependencies are not compiled again. Those of workspace crates
+# have a different hash in each source tree (see env.sh). Final artifacts go to a private directory.
+build() (
+    cd "$cache/source"
+    # shellcheck source=/dev/null
+    . scripts/env.sh
+    export CARGO_BUILD_BUILD_DIR=${CARGO_BUILD_BUILD_DIR:-$CARGO_TARGET_DIR}
+    export CARGO_TARGET_DIR=$cache/target
+    # Workspace crates are not optimized: that takes minutes and changes no interface or format.
+    options=(--release --locked)
+    for package in kvcore distkv-standalone distkv-c distkv-uniffi; do
+        options+=(--config "profile.release.package.$package.opt-level=0")
+        options+=(--config "profile.release.package.$package.debug=false")
+    done
+    out=$CARGO_TARGET_DIR/release
+    rm -rf "$cache/partial"
+    if [ "$part" = uniffi ]; then
+        # The generator only reads symbols, and an rlib has a hash in its file name.
+        cargo rustc "${options[@]}" -p distkv-uniffi --lib --crate-type rlib
+        cargo run --quiet --locked -p uniffi-bindgen -- generate --no-format --language kotlin \
+            --out-dir "$cache/partial" "$out/libdistkv_uniffi.rlib"
+        mv "$cache/partial" "$cache/uniffi"
+    else
+        cargo build "${options[@]}" -p distkv-standalone -p distkv-c
+        strip --strip-debug -o "$cache/partial" "$out/libdistkv_$commit.so"
+        mv "$cache/partial" "$cache/libdistkv.so.0"
+        strip --strip-debug -o "$cache/partial" "$out/distkv"
+        mv "$cache/partial" "$cache/distkv"
+    fi
+    rm -rf "$cache/target"
+)
+
+# Each part is renamed into place when it is complete, so only builders need the lock.
+if [ ! -e "$result" ]; then
     mkdir -p "$cache"
-    # One builder at a time. What an earlier one has left may belong to another clone.
     exec 9>"$cache/lock"
     flock 9
-    rm -rf "$tree"
-    git worktree prune
-    git worktree add --quiet --detach "$tree" "$commit" >&2
-    (
-        cd "$tree"
-        . scripts/env.sh
-        cargo build --release --locked -p distkv-standalone >&2 9>&-
-        install -m 755 "$CARGO_TARGET_DIR/release/distkv" "$program"
-    )
-    git worktree remove --force "$tree"
+    [ -e "$cache/source" ] || extract_source
+    [ -e "$result" ] || build >&2 9>&-
 fi
-printf '%s\n' "$program"
+printf '%s\n' "$result"
