@@ -1,0 +1,85 @@
+"""Clusters of `distkv serve` processes of any version."""
+
+import json
+import random
+import signal
+import socket
+from contextlib import ExitStack
+from pathlib import Path
+
+from processes import TIMEOUT, run, spawn, wait_until
+
+
+def free_address() -> str:
+    """Returns a free loopback address. On 127.0.0.1, an outgoing connection could take the port during a restart."""
+    host = f"127.78.{random.randrange(256)}.{random.randrange(1, 255)}"
+    with socket.socket() as listener:
+        listener.bind((host, 0))
+        return f"{host}:{listener.getsockname()[1]}"
+
+
+class Node:
+    """A data directory, an address, and the process that currently uses them."""
+
+    def __init__(self, directory: Path, cleanup: ExitStack) -> None:
+        self.directory = directory
+        self.address = free_address()
+        self.log = directory.with_suffix(".log")
+        self.cleanup = cleanup
+
+    def serve(self, binary: Path, *flags: str) -> None:
+        """Starts the process with exactly these flags."""
+        self.binary = binary
+        with self.log.open("w") as log:
+            self.process = self.cleanup.enter_context(spawn(binary, "serve", *flags, stdout=log, stderr=log))
+
+    def start(self, binary: Path, *flags: str) -> None:
+        self.serve(binary, f"--data-dir={self.directory}", f"--listen={self.address}", "--disk-reserve=0", *flags)
+
+    def wait_ready(self) -> None:
+        def ready() -> bool:
+            assert self.process.poll() is None, f"{self.binary} exited:\n{self.log.read_text()}"
+            return "ready node=" in self.log.read_text()
+
+        wait_until(ready, f"the ready line in {self.log}")
+
+    def stop(self, signum: signal.Signals = signal.SIGTERM) -> None:
+        self.process.send_signal(signum)
+        assert self.process.wait(TIMEOUT) == (0 if signum == signal.SIGTERM else -signum), self.log.read_text()
+
+    def is_settled(self) -> bool:
+        """Whether the node holds an up-to-date voting replica of every partition."""
+        status = json.loads(run(self.binary, "status", "--json", "--endpoints", self.address, "--timeout=60"))
+        pending = ("leaderless", "lagging", "moves", "under_replicated", "joint", "learners", "damaged")
+        return status["replicas"] == status["partitions"] and not any(status[key] for key in pending)
+
+
+class Cluster(ExitStack):
+    """Up to three nodes in `directory`/n0, n1 and n2. Leaving the context kills them."""
+
+    def __init__(self, directory: Path, size: int = 3) -> None:
+        super().__init__()
+        directory.mkdir(exist_ok=True)
+        self.nodes = [Node(directory / f"n{index}", self) for index in range(size)]
+        self.endpoints = ",".join(node.address for node in self.nodes)
+
+    def bootstrap(self, binary: Path) -> None:
+        first = self.nodes[0]
+        for node in self.nodes:
+            node.start(binary, "--partitions=4" if node is first else f"--join={first.address}")
+            node.wait_ready()
+        self.wait_settled()
+
+    def reopen(self, binary: Path) -> None:
+        """Starts all nodes on existing data directories, which may record other addresses."""
+        for node in self.nodes:
+            node.start(binary, f"--join={self.endpoints}")
+        for node in self.nodes:
+            node.wait_ready()
+
+    def wait_settled(self) -> None:
+        wait_until(lambda: all(node.is_settled() for node in self.nodes), "all replicas to catch up")
+
+    def cli(self, binary: Path, *arguments: object, stdin: str = "") -> str:
+        """Runs a client command against the cluster."""
+        return run(binary, *arguments, "--endpoints", self.endpoints, "--timeout=60", stdin=stdin)

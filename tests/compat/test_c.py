@@ -1,0 +1,102 @@
+"""A release's C and C++ programs run on the new library without recompilation, and compile with the new headers."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+from builds import DIST, NEW_LIBRARY, Release
+from native import compile_native, loaded_libraries, loader_environment
+from processes import require, run, run_unchecked
+from released_programs import check_conformance, check_worker
+
+RUNNERS = {
+    "c": ("bindings/c/tests/conformance/*.c", "libcjson"),
+    "cpp": ("bindings/c/tests/cpp/conformance/main.cpp", "nlohmann_json"),
+}
+# Two released tests assert that the next API version is refused, which any addition to the ABI makes false.
+# They are compiled with a version that no library has.
+UNSUPPORTED_VERSION_EDITS = {
+    '"asked=`2`", distkv_node_open_v(2,': '"asked=", distkv_node_open_v(UINT32_MAX,',
+    "_v(DISTKV_API_VERSION + 1,": "_v(UINT32_MAX,",
+}
+
+
+def with_unsupported_version(source: Path, directory: Path) -> Path:
+    """Returns the source, or a copy in `directory` if one of the edits applies."""
+    code = source.read_text()
+    for old, new in UNSUPPORTED_VERSION_EDITS.items():
+        code = code.replace(old, new)
+    if code == source.read_text():
+        return source
+    for header in source.parent.glob("*.h"):
+        shutil.copy(header, directory)
+    (directory / source.name).write_text(code)
+    return directory / source.name
+
+
+def source_flags(source: Path) -> list[str]:
+    return ["-fno-exceptions"] if source.stem == "no_exceptions" else []
+
+
+def exported_symbols(library: Path) -> set[str]:
+    return {line.split()[-1] for line in run("nm", "--dynamic", "--defined-only", library).splitlines()}
+
+
+def check_programs(release: Release, sources: list[Path], directory: Path, subtests: pytest.Subtests) -> None:
+    assert sources
+    for source in sources:
+        with subtests.test(source.name):
+            program = compile_native(release, [with_unsupported_version(source, directory)], *source_flags(source))
+            cwd = directory / f"{source.name}.run"
+            cwd.mkdir()
+            run(program, cwd=cwd, env=loader_environment(NEW_LIBRARY, cwd))
+            assert loaded_libraries(cwd) == {NEW_LIBRARY}
+
+
+def test_exported_symbols_exist(release: Release) -> None:
+    require("nm")
+    old = exported_symbols(release.library)
+    assert "distkv_version" in old
+    assert old - exported_symbols(NEW_LIBRARY) == set()
+
+
+@pytest.mark.parametrize(
+    "pattern", ["examples/c/*.c", "examples/cpp/*.cpp", "bindings/c/tests/*.c", "bindings/c/tests/cpp/*.cpp"]
+)
+def test_programs_run(release: Release, pattern: str, tmp_path: Path, subtests: pytest.Subtests) -> None:
+    check_programs(release, sorted(release.source.glob(pattern)), tmp_path, subtests)
+
+
+def test_documented_programs_run(release: Release, tmp_path: Path, subtests: pytest.Subtests) -> None:
+    run("awk", "-v", f"folder={tmp_path}", "-f", "scripts/programs.awk", "docs/c.md", "docs/cpp.md", cwd=release.source)
+    check_programs(release, sorted(tmp_path.iterdir()), tmp_path, subtests)
+
+
+def test_worker_runs(release: Release, tmp_path: Path) -> None:
+    worker = compile_native(release, [release.source / "examples/polyglot/worker.cpp"])
+    check_worker("C++", tmp_path, worker, env=loader_environment(NEW_LIBRARY, tmp_path))
+    assert loaded_libraries(tmp_path) == {NEW_LIBRARY}
+
+
+@pytest.mark.parametrize("language", RUNNERS)
+def test_conformance_runner_passes(release: Release, language: str, tmp_path: Path) -> None:
+    pattern, package = RUNNERS[language]
+    require("pkg-config")
+    flags = run_unchecked("pkg-config", "--cflags", "--libs", package)
+    if flags.returncode != 0:
+        pytest.skip(f"{package} is not installed")
+    runner = compile_native(release, sorted(release.source.glob(pattern)), *flags.stdout.split())
+    check_conformance(release, tmp_path, runner, env=loader_environment(NEW_LIBRARY, tmp_path))
+    assert loaded_libraries(tmp_path) == {NEW_LIBRARY}
+
+
+@pytest.mark.parametrize(
+    ("compiler", "standard", "pattern"), [("gcc", "c11", "*.c"), ("g++", "c++17", "cpp/*.cpp")], ids=["c", "cpp"]
+)
+def test_sources_compile_with_new_headers(release: Release, compiler: str, standard: str, pattern: str) -> None:
+    require(compiler)
+    sources = sorted((release.source / "bindings/c/tests").glob(pattern))
+    assert sources
+    flags = (f"-std={standard}", "-pedantic-errors", "-fsyntax-only", f"-I{DIST}/include")
+    for source in sources:
+        run(compiler, *flags, *source_flags(source), source)
