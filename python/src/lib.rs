@@ -4,18 +4,18 @@
 //! `kvcore::api`. Six rules hold for all that stands here:
 //!
 //! - A call that may block lets go of the GIL and looks for signals every 50 ms, so that other threads
-//!   run and Ctrl-C works ([`wait`]).
+//!   run and Ctrl-C works (`wait`).
 //! - A handle may be closed at any moment by any thread, by the garbage collector or at the end of the
 //!   interpreter; later calls raise `ClosedError`, and closing never happens with the GIL held
-//!   ([`handle`]).
+//!   (`handle`).
 //! - An error is raised as the class that `distkv._errors` has for its kind; a panic becomes
-//!   `InternalError`, since `PanicException` would slip through `except Exception` ([`errors`]).
+//!   `InternalError`, since `PanicException` would slip through `except Exception` (`errors`).
 //! - What comes in from Python is copied, so that the store never holds on to the interpreter's objects
-//!   ([`convert`], [`many`], [`ring`]); but for large values that nobody can change ([`buffer`]).
+//!   (`convert`, `many`, `ring`); but for large values that nobody can change (`buffer`).
 //! - What Python hands in to be called is called by the thread that handed it in, never by one of the
-//!   library's ([`update`]).
+//!   library's (`update`).
 //! - What asyncio waits for is settled by the event loop's own thread; none of the library's waits for the GIL
-//!   ([`bridge`]).
+//!   (`bridge`).
 
 mod administration;
 mod bridge;

@@ -5,10 +5,10 @@
 //! all that stands here:
 //!
 //! - Handles are those of `kvcore::api`, and nothing is decided here: arguments and answers are converted.
-//! - What is called most goes past uniffi ([`direct`]).
+//! - What is called most goes past uniffi (`direct`).
 //! - A call that takes its time is a future that waits for one `Op` and does no work itself, since it is polled
-//!   on the threads of the other language ([`call`]).
-//! - Every number is an `i64`, because neither language likes others; what does not fit is refused ([`number`]).
+//!   on the threads of the other language (`call`).
+//! - Every number is an `i64`, because neither language likes others; what does not fit is refused (`number`).
 //! - Times are in milliseconds.
 //! - Nothing is called `close` or `message`: Kotlin has its own.
 

@@ -1,7 +1,7 @@
 //! Writes gather in memory before an engine below gets them, many at once and in order.
 //!
 //! An engine on disk keeps what it has not flushed in a table in the order of the keys, and each write looks for
-//! its place there, which is mostly waiting for memory. Here writes go into a [`Memtable`]. When it is full the next one
+//! its place there, which is mostly waiting for memory. Here writes go into a `Memtable`. When it is full the next one
 //! takes its place, and a thread hands it down as one batch: in the order of its keys, which takes a fraction
 //! of the time, and each key once, however often it was written. Most of what a node remembers about its groups never
 //! gets further than this.

@@ -8,15 +8,15 @@
 //!
 //! Memory is bounded by one number, [`RocksOptions::memory_limit`], for cached blocks and for tables
 //! that wait to be written. Where RocksDB would make a writer wait, because too many tables wait for
-//! the disk or for compaction, the writer is refused instead ([`backlog`]).
+//! the disk or for compaction, the writer is refused instead (`backlog`).
 //!
 //! When the disk is full, writing tables out fails and RocksDB refuses writes, while reads go on. It
 //! looks at the free space every five seconds and carries on by itself once a table in memory fits. A
 //! compaction that found no room is tried again every second. Any other error of a flush or a
 //! compaction is final: see [`Engine::failure`].
 //!
-//! Parts of the state leave as tables of RocksDB's own form ([`export`]), and come in as such
-//! ([`import`]). What a stopped node has left can be read without changing it ([`StoppedEngine`]).
+//! Parts of the state leave as tables of RocksDB's own form (`export`), and come in as such
+//! (`import`). What a stopped node has left can be read without changing it ([`StoppedEngine`]).
 
 mod backlog;
 mod disk;

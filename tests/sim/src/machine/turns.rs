@@ -101,7 +101,7 @@ unsafe extern "C" fn lend_to(
 
 impl Lent {
     /// Lends the stack of this thread, which the kernel knows by that number. Returns on the first thread, when it is this one's turn; and a second time on this
-    /// one, from [`give_back`].
+    /// one, from `give_back`.
     pub(super) fn lend(&self, thread: i32) {
         self.thread.store(thread, Ordering::Release);
         // SAFETY: whoever is lent to a machine lives as long as the process.
