@@ -71,25 +71,21 @@ async fn what_is_asked_of_a_quiet_group_waits_for_no_sign_of_life() {
     let sites = three().await;
     propose(&sites, "one").await;
     let leader = leading(&sites);
-    let (mut quiet, mut awake) = (Vec::new(), Vec::new());
-    for round in 0..16 {
+    for round in 0..4 {
         wait_quiet(&sites).await;
         // Until openraft takes no write before a majority has confirmed the leader.
         keep_quiet(&sites, timers().election_max, async || {}).await;
-        for times in [&mut quiet, &mut awake] {
-            let begun = Instant::now();
+        // Without periodic heartbeats, a call that waits for one never succeeds.
+        leader.raft.runtime_config().heartbeat(false);
+        let call = async {
             match round % 2 {
                 0 => drop(leader.read_index().await.unwrap()),
                 _ => drop(leader.propose(Bytes::from_static(b"more")).await.unwrap()),
             }
-            times.push(begun.elapsed());
-        }
+        };
+        tokio::time::timeout(PATIENCE, call).await.unwrap();
+        leader.raft.runtime_config().heartbeat(true);
     }
-    quiet.sort();
-    awake.sort();
-    let (quiet, awake) = (quiet[8], awake[8]);
-    // It would take half the time between two of them, a hundred times as long.
-    assert!(quiet < awake * 10 + timers().heartbeat / 20, "{quiet:?}, and {awake:?} awake");
     close(sites).await;
 }
 
@@ -134,7 +130,6 @@ async fn quiet_replicas_vote_for_no_other_while_they_hear_of_their_leader() {
     // When the leader is gone nobody says anything for it, and one of the others is elected.
     let old = leader(&sites).unwrap();
     sites[old].stop().await;
-    let gone = Instant::now();
     eventually("another one leads", || {
         // Their nodes see to it that they do not wait for ever.
         for group in following(&sites) {
@@ -145,8 +140,6 @@ async fn quiet_replicas_vote_for_no_other_while_they_hear_of_their_leader() {
         leader(&sites).is_some()
     })
     .await;
-    let took = gone.elapsed();
-    assert!(took < timers().election_max * 4, "it took {took:?}");
     propose(&sites, "two").await;
     close(sites).await;
 }

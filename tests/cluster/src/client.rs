@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kvcore::api::{Client, ClientOptions};
+use kvcore::types::Token;
 
 /// A thin client that tries for half a minute: for whoever asks once.
 ///
@@ -25,4 +26,13 @@ fn trying_for(patience: Duration, endpoints: &str) -> kvcore::api::Result<Client
     let options =
         ClientOptions { timeout: patience, connect_timeout: patience, ..ClientOptions::default() };
     Client::connect(endpoints, options).wait()
+}
+
+/// One key for each of that many partitions.
+pub fn partition_keys(partitions: u16) -> Vec<String> {
+    let of = |partition| {
+        let mut keys = (0..).map(|number| format!("key {number}"));
+        keys.find(|key| Token::of(key.as_bytes()).partition(partitions).0 == partition)
+    };
+    (0..partitions).filter_map(of).collect()
 }

@@ -57,7 +57,7 @@ mod volume;
 pub use binary::{binary, older};
 pub use calendar::Calendar;
 pub use cli::{Ran, Running, distkv, distkv_with};
-pub use client::{connect, patient};
+pub use client::{connect, partition_keys, patient};
 pub use cluster::Cluster;
 pub use direct::Direct;
 pub use footprint::{descriptors, disk, memory, peak_memory, processor, threads, written};
