@@ -74,7 +74,7 @@
  * distkv_node_open and distkv_client_open pass it on, so that a library older than the header
  * answers DISTKV_UNSUPPORTED instead of doing something else than was meant.
  */
-#define DISTKV_API_VERSION 1
+#define DISTKV_API_VERSION 2
 
 /**
  * No error.
@@ -508,6 +508,23 @@ distkv_error *distkv_options_set_snapshot_rate(distkv_options *options, uint64_t
  */
 distkv_error *distkv_options_set_compaction_rate(distkv_options *options,
                                                  uint64_t bytes_a_second);
+
+/**
+ * Node: milliseconds between Raft heartbeats, 10 to a third of the election timeout; keep it above the
+ * round trip between nodes. Default: a quarter of the election timeout. Checked when the node is opened.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_heartbeat_interval_ms(distkv_options *options,
+                                                       uint32_t interval_ms);
+
+/**
+ * Node: milliseconds that followers wait for a silent leader before they may elect another, 100 to
+ * 10,000. Default: 1,000. Checked when the node is opened.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_election_timeout_ms(distkv_options *options, uint32_t timeout_ms);
 
 /**
  * Tuning: replicas on their way to one node at a time, 1 to 64. Default: stays as it is, 1 at first.

@@ -90,6 +90,8 @@ struct node_options {
     std::optional<std::uint64_t> compaction_rate = {};
     /// Of opening it.
     time_limit timeout = {};
+    std::optional<std::chrono::milliseconds> heartbeat_interval = {};
+    std::optional<std::chrono::milliseconds> election_timeout = {};
 };
 
 /// What client::tune changes of a cluster; what is not set stays as it is. Bounds stand in distkv.h.

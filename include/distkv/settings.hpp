@@ -69,6 +69,12 @@ public:
         set(distkv_options_set_disk_reserve, options.disk_reserve);
         set(distkv_options_set_snapshot_rate, options.snapshot_rate);
         set(distkv_options_set_compaction_rate, options.compaction_rate);
+        if (options.heartbeat_interval) {
+            tell(distkv_options_set_heartbeat_interval_ms, to_ms(*options.heartbeat_interval));
+        }
+        if (options.election_timeout) {
+            tell(distkv_options_set_election_timeout_ms, to_ms(*options.election_timeout));
+        }
     }
     settings(const tuning &tuning)
     {

@@ -71,6 +71,8 @@ class Node:
         disk_reserve: int | None = None,
         snapshot_rate: int | None = None,
         compaction_rate: int | None = None,
+        heartbeat_interval: float | None = None,
+        election_timeout: float | None = None,
     ) -> Self: ...
     @property
     def id(self) -> str: ...

@@ -375,6 +375,8 @@ class _Settings(TypedDict, total=False):
     disk_reserve: int | None
     snapshot_rate: int | None
     compaction_rate: int | None
+    heartbeat_interval: float | None
+    election_timeout: float | None
 
 
 class Node:

@@ -50,6 +50,10 @@ impl Resource for api::Node {
 /// disk_reserve: bytes of disk held back to clear up with when it is full. None: 256 MiB.
 /// snapshot_rate: bytes a second sent of snapshots. None: 16 MiB.
 /// compaction_rate: bytes a second written in the background. None: 256 MiB.
+/// heartbeat_interval: seconds between Raft heartbeats, 0.01 to a third of election_timeout; keep it above
+///     the round trip between nodes. None: a quarter of election_timeout.
+/// election_timeout: seconds that followers wait for a silent leader before they may elect another,
+///     0.1 to 10. None: 1.
 #[pyclass(frozen, module = "distkv", weakref)]
 pub struct Node {
     handle: Arc<Handle<api::Node>>,
@@ -104,7 +108,7 @@ impl Settings {
         data_dir=None, *, listen="127.0.0.1:0", join=Vec::new(), partitions=None,
         replication_factor=None, vnodes=None, advertise=None, bootstrap=false, zone=None,
         weight=1.0, start_timeout=60.0, memory_limit=None, log_budget=None, disk_reserve=None,
-        snapshot_rate=None, compaction_rate=None
+        snapshot_rate=None, compaction_rate=None, heartbeat_interval=None, election_timeout=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     fn new(
@@ -125,12 +129,21 @@ impl Settings {
         disk_reserve: Option<i64>,
         snapshot_rate: Option<i64>,
         compaction_rate: Option<i64>,
+        heartbeat_interval: Option<f64>,
+        election_timeout: Option<f64>,
     ) -> PyResult<Settings> {
         guard(py, || {
             let default = StorageConfig::default();
             let bytes = |name, value, default| {
                 convert::setting(py, name, value).map(|value| value.unwrap_or(default))
             };
+            let seconds = |name, value: Option<f64>| {
+                value.map(|value| convert::seconds(py, name, value)).transpose()
+            };
+            let timers = api::Timers::new(
+                seconds("heartbeat_interval", heartbeat_interval)?,
+                seconds("election_timeout", election_timeout)?,
+            );
             Ok(Settings(NodeConfig {
                 listen: listen.into(),
                 advertise,
@@ -160,6 +173,7 @@ impl Settings {
                         default.compaction_rate,
                     )?,
                 },
+                timers: raise(py, timers)?,
                 ..NodeConfig::default()
             }))
         })
@@ -173,7 +187,7 @@ impl Node {
         listen='127.0.0.1:0', join=(), partitions=None, replication_factor=None, vnodes=None, \
         advertise=None, bootstrap=False, zone=None, weight=1.0, start_timeout=60.0, \
         memory_limit=None, log_budget=None, disk_reserve=None, snapshot_rate=None, \
-        compaction_rate=None)")]
+        compaction_rate=None, heartbeat_interval=None, election_timeout=None)")]
     fn start(
         py: Python<'_>,
         args: &Bound<'_, PyTuple>,

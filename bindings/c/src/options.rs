@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, ClientOptions, Error, Kind, NodeConfig, Result, Retune, ScanOptions,
+    CallOptions, ClientOptions, Error, Kind, NodeConfig, Result, Retune, ScanOptions, Timers,
 };
 
 use crate::error::distkv_error;
@@ -21,18 +21,21 @@ pub struct distkv_options {
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
     timeout: Option<Duration>,
+    heartbeat_interval: Option<Duration>,
+    election_timeout: Option<Duration>,
 }
 
 impl distkv_options {
     /// What a node is started with.
-    pub(crate) fn for_node(options: *const distkv_options) -> NodeConfig {
+    pub(crate) fn for_node(options: *const distkv_options) -> Result<NodeConfig> {
         handles::look_if_any(options, |options| {
-            let Some(options) = options else { return NodeConfig::default() };
+            let Some(options) = options else { return Ok(NodeConfig::default()) };
             let mut config = options.node.clone();
             if let Some(timeout) = options.timeout {
                 config.start_timeout = timeout;
             }
-            config
+            config.timers = Timers::new(options.heartbeat_interval, options.election_timeout)?;
+            Ok(config)
         })
     }
 
@@ -312,6 +315,36 @@ pub extern "C" fn distkv_options_set_compaction_rate(
 ) -> *mut distkv_error {
     set(options, |options| {
         options.node.storage.compaction_rate = bytes_a_second;
+        Ok(())
+    })
+}
+
+/// Node: milliseconds between Raft heartbeats, 10 to a third of the election timeout; keep it above the
+/// round trip between nodes. Default: a quarter of the election timeout. Checked when the node is opened.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_heartbeat_interval_ms(
+    options: *mut distkv_options,
+    interval_ms: u32,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.heartbeat_interval = Some(Duration::from_millis(interval_ms.into()));
+        Ok(())
+    })
+}
+
+/// Node: milliseconds that followers wait for a silent leader before they may elect another, 100 to
+/// 10,000. Default: 1,000. Checked when the node is opened.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_election_timeout_ms(
+    options: *mut distkv_options,
+    timeout_ms: u32,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.election_timeout = Some(Duration::from_millis(timeout_ms.into()));
         Ok(())
     })
 }

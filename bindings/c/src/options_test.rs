@@ -29,6 +29,8 @@ fn every_setting_arrives() {
         distkv_options_set_log_budget(options, 2 << 30),
         distkv_options_set_disk_reserve(options, 1 << 20),
         distkv_options_set_snapshot_rate(options, 2 << 20),
+        distkv_options_set_heartbeat_interval_ms(options, 500),
+        distkv_options_set_election_timeout_ms(options, 4000),
         distkv_options_set_compaction_rate(options, 3 << 20),
         distkv_options_set_moves_per_node(options, 8),
         distkv_options_set_move_rate(options, 4 << 20),
@@ -51,7 +53,7 @@ fn every_setting_arrives() {
     };
     assert_eq!(tuning, wanted);
 
-    let config = distkv_options::for_node(options);
+    let config = distkv_options::for_node(options).unwrap();
     assert_eq!(config.listen, "127.0.0.1:7400");
     assert_eq!(config.advertise.as_deref(), Some("node-1:7400"));
     assert_eq!(config.data_dir.as_deref(), Some(Path::new("/var/lib/distkv")));
@@ -66,6 +68,8 @@ fn every_setting_arrives() {
     assert_eq!(config.storage.log_budget, 2 << 30);
     assert_eq!(config.storage.disk_reserve, 1 << 20);
     assert_eq!(config.storage.snapshot_rate, 2 << 20);
+    assert_eq!(config.timers.heartbeat, Duration::from_millis(500));
+    assert_eq!(config.timers.election_max, Duration::from_secs(4));
     assert_eq!(config.storage.compaction_rate, 3 << 20);
     assert_eq!(config.start_timeout, Duration::from_millis(1500));
     config.validate().unwrap();
@@ -79,7 +83,7 @@ fn every_setting_arrives() {
 
 #[test]
 fn no_options_are_the_defaults() {
-    let config = distkv_options::for_node(ptr::null());
+    let config = distkv_options::for_node(ptr::null()).unwrap();
     assert_eq!(config.listen, NodeConfig::default().listen);
     assert_eq!(config.start_timeout, NodeConfig::default().start_timeout);
     assert_eq!(distkv_options::for_client(ptr::null()).timeout, ClientOptions::default().timeout);
@@ -109,7 +113,7 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
     ] {
         assert_eq!(code(error), DISTKV_INVALID_ARGUMENT);
     }
-    let config = distkv_options::for_node(options);
+    let config = distkv_options::for_node(options).unwrap();
     assert_eq!(format!("{config:?}"), format!("{:?}", NodeConfig::default()));
     assert_eq!(distkv_options::for_tuning(options), Retune::default());
     distkv_options_free(options);

@@ -8,7 +8,7 @@ use kvcore::api::{Error, Kind, Result};
 /// The version of the ABI this header describes: +1 whenever something is added. The macros
 /// distkv_node_open and distkv_client_open pass it on, so that a library older than the header
 /// answers DISTKV_UNSUPPORTED instead of doing something else than was meant.
-pub const DISTKV_API_VERSION: u32 = 1;
+pub const DISTKV_API_VERSION: u32 = 2;
 
 /// The version of the library, such as "0.1.0". Static text: valid for ever, not to be freed. This
 /// function will never change. Thread-safe.
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn only_versions_that_exist_are_accepted() {
-        assert!(check(DISTKV_API_VERSION).is_ok());
+        assert!((1..=DISTKV_API_VERSION).all(|version| check(version).is_ok()));
         for wrong in [0, DISTKV_API_VERSION + 1, u32::MAX] {
             assert_eq!(check(wrong).unwrap_err().kind(), Kind::Unsupported);
         }

@@ -60,7 +60,7 @@ static void nulls(distkv_node *node, distkv_client *client)
     NULL_NAMED("options", distkv_options_set_timeout_ms(NULL, 1));
     NULL_NAMED("options", distkv_options_set_prefix(NULL, key));
 
-    EXPECT(DISTKV_UNSUPPORTED, "asked=`2`", distkv_node_open_v(2, NULL, &no_node));
+    EXPECT(DISTKV_UNSUPPORTED, "asked=`4294967295`", distkv_node_open_v(UINT32_MAX, NULL, &no_node));
     CHECK(no_node == NULL);
 
     distkv_node_free(NULL);

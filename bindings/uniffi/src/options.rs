@@ -57,6 +57,12 @@ pub struct NodeOptions {
     /// Bytes a second written in the background. None: 256 MiB.
     #[uniffi(default = None)]
     pub compaction_rate: Option<i64>,
+    /// The interval between Raft heartbeats. None: a quarter of the election timeout.
+    #[uniffi(default = None)]
+    pub heartbeat_interval_ms: Option<i64>,
+    /// How long followers wait for a silent leader before they may elect another. None: a second.
+    #[uniffi(default = None)]
+    pub election_timeout_ms: Option<i64>,
 }
 
 impl NodeOptions {
@@ -70,7 +76,7 @@ impl NodeOptions {
         let bytes = |name, number, default| {
             given_if_any(name, number).map(|number| number.unwrap_or(default))
         };
-        let start_timeout = self.start_timeout_ms.map(|given| time("start_timeout", given));
+        let duration = |name, ms: Option<i64>| ms.map(|ms| time(name, ms)).transpose();
         Ok(NodeConfig {
             listen: self.listen,
             advertise: self.advertise,
@@ -84,7 +90,8 @@ impl NodeOptions {
             },
             zone: self.zone,
             weight: self.weight,
-            start_timeout: start_timeout.transpose()?.unwrap_or(default.start_timeout),
+            start_timeout: duration("start_timeout", self.start_timeout_ms)?
+                .unwrap_or(default.start_timeout),
             storage: StorageConfig {
                 memory_limit: bytes("memory_limit", self.memory_limit, storage.memory_limit)?,
                 log_budget: bytes("log_budget", self.log_budget, storage.log_budget)?,
@@ -97,7 +104,10 @@ impl NodeOptions {
                 )?,
             },
             limits: default.limits,
-            timers: default.timers,
+            timers: api::Timers::new(
+                duration("heartbeat_interval", self.heartbeat_interval_ms)?,
+                duration("election_timeout", self.election_timeout_ms)?,
+            )?,
         })
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Args;
-use kvcore::api::{Error, Founding, Kind, NodeConfig, Result, StorageConfig};
+use kvcore::api::{Error, Founding, Kind, NodeConfig, Result, StorageConfig, Timers};
 use serde::Deserialize;
 
 const LISTEN: &str = "127.0.0.1:7400";
@@ -55,6 +55,12 @@ pub struct Settings {
     /// How long the node may take to become able to serve [default: 60]
     #[arg(long, value_name = "SECONDS")]
     pub start_timeout: Option<Seconds>,
+    /// Interval between Raft heartbeats, 0.01 to a third of the election timeout; keep it above the round trip between nodes [default: a quarter of the election timeout]
+    #[arg(long, value_name = "SECONDS")]
+    pub heartbeat_interval: Option<Seconds>,
+    /// How long followers wait for a silent leader before they may elect another, 0.1 to 10 [default: 1]
+    #[arg(long, value_name = "SECONDS")]
+    pub election_timeout: Option<Seconds>,
     /// Memory for what is stored, in bytes or as in 512MiB: caches and unwritten tables, or all data in memory [default: 512MiB]
     #[arg(long, value_name = "BYTES")]
     pub memory_limit: Option<ByteSize>,
@@ -117,6 +123,8 @@ impl Settings {
             zone: self.zone.or(file.zone),
             weight: self.weight.or(file.weight),
             start_timeout: self.start_timeout.or(file.start_timeout),
+            heartbeat_interval: self.heartbeat_interval.or(file.heartbeat_interval),
+            election_timeout: self.election_timeout.or(file.election_timeout),
             memory_limit: self.memory_limit.or(file.memory_limit),
             log_budget: self.log_budget.or(file.log_budget),
             disk_reserve: self.disk_reserve.or(file.disk_reserve),
@@ -128,8 +136,8 @@ impl Settings {
     /// What the library is told.
     ///
     /// # Errors
-    /// `InvalidArgument` for a node that is to live in memory and in a directory. Everything else is
-    /// checked by the library when the node starts.
+    /// `InvalidArgument` for a node that is to live in memory and in a directory, or timers out of range.
+    /// Everything else is checked by the library when the node starts.
     pub fn node_config(self) -> Result<NodeConfig> {
         let default = NodeConfig::default();
         let data_dir = match (self.in_memory, self.data_dir) {
@@ -159,6 +167,10 @@ impl Settings {
             zone: self.zone,
             weight: self.weight.unwrap_or(default.weight),
             start_timeout: self.start_timeout.map_or(default.start_timeout, Duration::from),
+            timers: Timers::new(
+                self.heartbeat_interval.map(Duration::from),
+                self.election_timeout.map(Duration::from),
+            )?,
             storage: StorageConfig {
                 memory_limit: bytes(self.memory_limit, default.storage.memory_limit),
                 log_budget: bytes(self.log_budget, default.storage.log_budget),

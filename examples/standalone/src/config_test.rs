@@ -32,6 +32,8 @@ const EVERYTHING: &str = r#"
     zone = "z"
     weight = 2
     start_timeout = 1.5
+    heartbeat_interval = 0.5
+    election_timeout = 4
     memory_limit = "64MiB"
     log_budget = "2GiB"
     disk_reserve = 0
@@ -54,6 +56,8 @@ fn a_file_says_what_flags_say() {
         "--zone=z",
         "--weight=2",
         "--start-timeout=1.5",
+        "--heartbeat-interval=0.5",
+        "--election-timeout=4",
         "--memory-limit=64MiB",
         "--log-budget=2GiB",
         "--disk-reserve=0",
@@ -96,6 +100,8 @@ fn flags_win_over_the_file() {
     assert_eq!(config.advertise.as_deref(), Some("here:2"));
     assert_eq!(config.founding.partitions, Some(128));
     assert_eq!(config.start_timeout, Duration::from_millis(1500));
+    assert_eq!(config.timers.heartbeat, Duration::from_millis(500));
+    assert_eq!(config.timers.election_max, Duration::from_secs(4));
     assert_eq!(config.storage.memory_limit, 64 << 20);
     assert_eq!(config.storage.compaction_rate, 10_000_000);
 }

@@ -27,6 +27,7 @@ use super::snapshot::Pins;
 use super::staging::{Staging, blocking};
 use super::state_machine::{Apply, Parts, StateMachine};
 use super::types::{Consensus, Home, Payload, Reply};
+use super::vote_hold::VoteHold;
 use crate::engine::Engine;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Pool};
@@ -41,8 +42,6 @@ pub(super) type Written =
 
 /// How many entries a replica may be behind and still be said to follow closely. Some get them many at a time.
 const LAG: u64 = 500;
-/// How long ago a replica that follows has answered at most.
-pub(super) const ANSWERED: Duration = Duration::from_secs(2);
 /// How long stopping waits for what was agreed on to be applied, and for the disk.
 const DRAIN: Duration = Duration::from_secs(10);
 /// How long starting waits for what was agreed on to be applied again.
@@ -103,7 +102,7 @@ impl Group {
     pub async fn start(options: GroupOptions) -> Result<Group> {
         let GroupOptions { tag, log, engine, apply, pool, staging, timers } = options;
         let (stop, stopped) = watch::channel(false);
-        let (fault, pins, progress) = (log.fault(), Pins::default(), Progress::default());
+        let (fault, pins, progress) = (log.fault(), Pins::default(), Progress::new(&timers));
         let (generation, lease) = (Generation::default(), Lease::of(&timers));
         let parts = Parts {
             tag,
@@ -124,6 +123,9 @@ impl Group {
             let engine = engine.clone();
             blocking(move || engine.flush()).await?;
         }
+        let other = |leader| leader != tag.replica.0;
+        let promised = log.vote()?.filter(|vote| vote.committed && other(vote.leader_id.voted_for));
+        let vote_hold = VoteHold::new(&timers, promised.is_some());
         let network = Network {
             pool,
             group: tag.group,
@@ -134,10 +136,9 @@ impl Group {
             pins: pins.clone(),
             fault: fault.clone(),
             lease: lease.clone(),
+            vote_hold: vote_hold.clone(),
         };
         let config = config(tag, &timers)?;
-        let other = |leader| leader != tag.replica.0;
-        let promised = log.vote()?.filter(|vote| vote.committed && other(vote.leader_id.voted_for));
         let mut starting = std::pin::pin!(begin(tag, config, network, log.clone(), machine));
         let started = match tokio::time::timeout(REPLAY, &mut starting).await {
             Ok(started) => started,
@@ -167,6 +168,7 @@ impl Group {
             quiescence.clone(),
             lease.clone(),
             progress.clone(),
+            vote_hold,
         ));
         let stop = Arc::new(stop);
         let group = Group {
@@ -326,8 +328,9 @@ impl Group {
         let Some(replication) = &metrics.replication else { return false };
         let Some(Some(matched)) = replication.get(&replica.0) else { return false };
         let answered = metrics.heartbeat.as_ref().and_then(|all| all.get(&replica.0)?.as_ref());
-        let answers = answered.is_some_and(|answered| answered.elapsed() <= ANSWERED)
-            || self.quiescence.agreed_within(ANSWERED);
+        let window = self.progress.liveness_window();
+        let answers = answered.is_some_and(|answered| answered.elapsed() <= window)
+            || self.quiescence.agreed_within(window);
         answers && matched.index + LAG >= metrics.last_log_index.unwrap_or(0)
     }
 

@@ -133,6 +133,7 @@ struct Site {
     desk: Arc<Desk>,
     address: String,
     pool: Pool,
+    timers: Timers,
 }
 
 impl Site {
@@ -148,6 +149,7 @@ impl Site {
             desk,
             address,
             pool,
+            timers: timers(),
         }
     }
 
@@ -159,7 +161,7 @@ impl Site {
             apply: Box::new(Journal::new(GROUP, self.engine.clone())),
             pool: self.pool.clone(),
             staging: self.staging.clone(),
-            timers: timers(),
+            timers: self.timers.clone(),
         });
         *self.desk.group.lock() = Some(group.await.unwrap());
     }
@@ -238,9 +240,13 @@ fn introduce(sites: &[Site]) {
 
 /// Three replicas, all of them voters.
 async fn three() -> Vec<Site> {
+    three_with([timers(), timers(), timers()]).await
+}
+
+async fn three_with(timers: [Timers; 3]) -> Vec<Site> {
     let mut sites = Vec::new();
-    for number in 1..=3 {
-        sites.push(Site::new(number).await);
+    for (number, timers) in (1..).zip(timers) {
+        sites.push(Site { timers, ..Site::new(number).await });
     }
     introduce(&sites);
     for site in &sites {

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
@@ -24,6 +25,7 @@ use super::types::{
     Consensus, SnapshotMeta, StoredMembership, missing, position_from_wire, position_to_wire,
     vote_from_wire, vote_to_wire,
 };
+use super::vote_hold::VoteHold;
 use crate::rpc::Answer;
 use crate::rpc::message::{self, reply, request};
 use crate::types::{Error, Kind, Result};
@@ -37,6 +39,7 @@ pub(super) struct Inbox {
     quiescence: Arc<Quiescence>,
     lease: Lease,
     progress: Progress,
+    vote_hold: VoteHold,
 }
 
 impl Inbox {
@@ -47,8 +50,9 @@ impl Inbox {
         quiescence: Arc<Quiescence>,
         lease: Lease,
         progress: Progress,
+        vote_hold: VoteHold,
     ) -> Inbox {
-        Inbox { tag, raft, staging, quiescence, lease, progress }
+        Inbox { tag, raft, staging, quiescence, lease, progress, vote_hold }
     }
 
     /// Takes one message; in order, as far as order matters.
@@ -66,7 +70,11 @@ impl Inbox {
 
     fn append(&self, append: message::Append) -> Result<Answer> {
         self.progress.note_common(append.common);
+        let hold_ms = append.hold_ms;
         let request = append_from_wire(append)?;
+        self.vote_hold.extend(hold_ms, || {
+            request.vote.leader_id.term < self.raft.metrics().borrow_watched().current_term
+        });
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let quiescence = self.quiescence.clone();
@@ -114,6 +122,8 @@ impl Inbox {
             let voted = message::Voted { vote, granted: false, last };
             return Ok(Box::pin(std::future::ready(Ok(reply::Body::Voted(voted)))));
         }
+        let (vote_hold, transfer) = (self.vote_hold.clone(), asked.transfer);
+        vote_hold.check(transfer)?;
         let (pre, lease, term) = (asked.pre, self.lease.clone(), request.vote.leader_id.term);
         let voted = ask(&self.raft, |raft| async move {
             match pre {
@@ -126,6 +136,8 @@ impl Inbox {
             if voted.vote_granted && !pre {
                 lease.note_vote(term);
             }
+            // An append may have overtaken the request on its way to openraft.
+            vote_hold.check(transfer)?;
             Ok(reply::Body::Voted(message::Voted {
                 vote: Some(vote_to_wire(&voted.vote)),
                 granted: voted.vote_granted,

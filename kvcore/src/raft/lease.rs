@@ -23,6 +23,8 @@
 //!   applied and let somebody read is committed, and the follower was told so: this leader reads only when it has applied
 //!   as much as it has told anybody.
 //!
+//! Followers with a shorter election timeout than the leader's are bound by [`vote_hold`](super::vote_hold).
+//!
 //! That the machine slept meanwhile, of which the clock here knows nothing, is found out a floor above.
 
 use std::collections::BTreeSet;
@@ -34,6 +36,7 @@ use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use super::types::Consensus;
+use super::vote_hold::MAX_HOLD;
 use crate::types::config::Timers;
 use crate::types::{Bug, planted};
 use crate::wal::Position;
@@ -46,6 +49,8 @@ const PART: f64 = 0.7;
 #[derive(Clone, Default)]
 pub(super) struct Lease {
     lasts: Duration,
+    /// The part of `lasts` that reads may rely on, whatever timers the followers have.
+    for_reads: Duration,
     noted: Arc<RwLock<Noted>>,
 }
 
@@ -112,7 +117,7 @@ impl Lease {
     /// The lease of a replica with these timers.
     pub(super) fn of(timers: &Timers) -> Lease {
         let lasts = timers.election_max.mul_f64(PART).min(timers.election_min);
-        Lease { lasts, noted: Arc::default() }
+        Lease { lasts, for_reads: lasts.min(MAX_HOLD.mul_f64(PART)), noted: Arc::default() }
     }
 
     /// How long it lasts from when the leader sent what a quorum has acknowledged.
@@ -203,9 +208,21 @@ impl Lease {
             .is_some_and(|leader| self.noted.read().confirms(leader, |sent| sent >= then))
     }
 
+    /// Whether the replica leads and a quorum has answered within [`lasts`](Lease::lasts). With long timers that is
+    /// longer than reads may rely on.
+    pub(super) fn has_quorum(&self, metrics: &RaftMetrics<Consensus>) -> bool {
+        Published::of(metrics)
+            .and_then(|leader| self.judge_within(self.lasts, leader, Instant::now()))
+            .is_some()
+    }
+
     fn judge(&self, leader: Published<'_>, now: Instant) -> Option<Held> {
+        self.judge_within(self.for_reads, leader, now)
+    }
+
+    fn judge_within(&self, span: Duration, leader: Published<'_>, now: Instant) -> Option<Held> {
         let noted = self.noted.read();
-        let lately = |sent| now.saturating_duration_since(sent) < self.lasts;
+        let lately = |sent| now.saturating_duration_since(sent) < span;
         let leads = noted.confirms(leader, lately) || planted(Bug::EndlessLease);
         let said = noted.said_by(leader)?;
         let begun = noted.applied.is_some_and(|applied| applied.term == leader.term);
@@ -274,6 +291,15 @@ mod tests {
         assert_eq!(lease.judge(published(&three), sent + lease.lasts()), None);
         assert!(lease.lasts() < Timers::default().election_max);
         assert_eq!(lease.judge(published(&alone), sent + lease.lasts()), held);
+    }
+
+    #[test]
+    fn long_timers_do_not_extend_reads_beyond_the_longest_hold() {
+        let ((default, sent), three) = (leader(), three());
+        let timers = Timers::new(None, Some(Duration::from_secs(10))).unwrap();
+        let lease = Lease { noted: default.noted.clone(), ..Lease::of(&timers) };
+        assert!(lease.judge(published(&three), sent + default.lasts() - SOON).is_some());
+        assert!(lease.judge(published(&three), sent + default.lasts()).is_none());
     }
 
     #[test]

@@ -4,7 +4,17 @@ use super::*;
 
 #[tokio::test]
 async fn a_leader_that_is_cut_off_stops_reading() {
-    let sites = three().await;
+    cut_off_leader(three().await).await;
+}
+
+#[tokio::test]
+async fn followers_with_shorter_timeouts_elect_nobody_during_the_lease() {
+    let ms = |ms| Some(Duration::from_millis(ms));
+    let timers = [3000, 150, 150].map(|election| Timers::new(ms(40), ms(election)).unwrap());
+    cut_off_leader(three_with(timers).await).await;
+}
+
+async fn cut_off_leader(sites: Vec<Site>) {
     propose(&sites, "one").await;
     let first = leader(&sites).unwrap();
     let old = sites[first].group();
@@ -14,7 +24,8 @@ async fn a_leader_that_is_cut_off_stops_reading() {
     }
     sites[first].pool.close().await;
     // Nobody answers it any more: a proof by quorum is not to be had, whatever it believes of itself.
-    assert_eq!(old.read_index().await.unwrap_err().kind(), Kind::Unavailable);
+    let reader = old.clone();
+    let read = tokio::spawn(async move { reader.read_index().await });
     // Nobody else can lead while its lease counts.
     let mut held = 0;
     let others: Vec<Group> = sites
@@ -35,6 +46,7 @@ async fn a_leader_that_is_cut_off_stops_reading() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(old.leads_by_lease().await, None);
+    assert_eq!(read.await.unwrap().unwrap_err().kind(), Kind::Unavailable);
     // Whoever writes hears so, rather than to wait for a confirmation that never comes.
     let written = tokio::time::timeout(PATIENCE, old.propose(Bytes::from_static(b"late"))).await;
     assert_eq!(written.unwrap().unwrap_err().kind(), Kind::Unavailable);

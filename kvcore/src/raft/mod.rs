@@ -12,14 +12,14 @@
 //! - [`log_store`]: the group's log, on the node's shared segment log or in memory;
 //! - [`state_machine`]: committed entries become engine batches, with the position they came from in
 //!   the same batch;
-//! - [`network`] outwards and [`inbox`] inwards: appends keep their order on the shared link and are
+//! - `network` outwards and `inbox` inwards: appends keep their order on the shared link and are
 //!   pipelined.
 //!
-//! A leader that reads without asking the others goes by its [`lease`]. Where nothing happens nobody says anything, and no
-//! clock ticks: see [`quiescence`].
+//! A leader that reads without asking the others goes by its `lease`. Where nothing happens nobody says anything, and no
+//! clock ticks: see `quiescence`.
 //!
 //! A log does not grow for ever: whoever runs the groups has them trimmed ([`Group::trim`]), down to what
-//! the engine has on disk. A replica that lacks what is gone gets a [`snapshot`]: the group's part of the
+//! the engine has on disk. A replica that lacks what is gone gets a `snapshot`: the group's part of the
 //! engine, in files that travel apart from the log and become its state in one step ([`staging`]).
 //!
 //! Payloads are opaque bytes here: what they mean is decided one floor up. All groups are of one type,
@@ -59,6 +59,7 @@ pub mod staging;
 pub mod state_machine;
 mod trim;
 mod types;
+mod vote_hold;
 
 pub use group::{Group, GroupOptions, Health};
 pub use log_store::{LogStore, Weight};

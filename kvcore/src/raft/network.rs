@@ -34,6 +34,7 @@ use super::types::{
     Consensus, Home, Payload, Term, Vote, position_from_wire, position_to_wire, vote_from_wire,
     vote_to_wire,
 };
+use super::vote_hold::VoteHold;
 use crate::engine::{Engine, Family, Run, View};
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Peer, Pool};
@@ -66,6 +67,7 @@ pub(super) struct Network {
     pub(super) pins: Pins,
     pub(super) fault: Fault,
     pub(super) lease: Lease,
+    pub(super) vote_hold: VoteHold,
 }
 
 impl RaftNetworkFactory<Consensus> for Network {
@@ -83,6 +85,7 @@ impl RaftNetworkFactory<Consensus> for Network {
             pins: self.pins.clone(),
             fault: self.fault.clone(),
             lease: self.lease.clone(),
+            vote_hold: self.vote_hold.clone(),
         }
     }
 }
@@ -99,6 +102,7 @@ pub(super) struct Target {
     pins: Pins,
     fault: Fault,
     lease: Lease,
+    vote_hold: VoteHold,
 }
 
 impl Target {
@@ -166,6 +170,7 @@ impl Target {
                 committed: request.leader_commit.as_ref().map(position_to_wire),
                 entries,
                 common: self.progress.common(),
+                hold_ms: self.vote_hold.own_ms(),
             }),
             APPEND,
         );
@@ -194,6 +199,7 @@ impl Target {
         pre: bool,
         option: &RPCOption,
     ) -> Rpc<VoteResponse<Consensus>> {
+        self.vote_hold.check(request.leadership_transfer).map_err(|error| failed(&error))?;
         let answer = self.peer.call(
             request::Body::AskVote(message::AskVote {
                 group: self.group.number(),

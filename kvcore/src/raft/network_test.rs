@@ -33,6 +33,7 @@ async fn target(staging: Staging) -> Target {
         pins: Pins::default(),
         fault: Fault::default(),
         lease: Lease::default(),
+        vote_hold: VoteHold::default(),
     };
     network.new_client(7, &Home { node: NodeId(3) }).await
 }

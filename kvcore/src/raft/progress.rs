@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -9,9 +10,9 @@ use openraft::type_config::alias::WatchReceiverOf;
 use tokio::sync::watch;
 
 use super::gathering::after;
-use super::group::ANSWERED;
 use super::snapshot::Pins;
 use super::types::Consensus;
+use crate::types::config::Timers;
 
 /// A replica that lacks so many entries is caught up at the pace of snapshots, if no write waits for it: all
 /// others use the same disk and the same links.
@@ -26,6 +27,7 @@ pub(super) struct Progress(Arc<Known>);
 
 #[derive(Default)]
 struct Known {
+    election_timeout: Duration,
     metrics: OnceLock<Metrics>,
     /// No entry before this one is sent any more: the log is to forget them, whoever lacks them.
     first: AtomicU64,
@@ -36,6 +38,15 @@ struct Known {
 }
 
 impl Progress {
+    pub(super) fn new(timers: &Timers) -> Progress {
+        Progress(Arc::new(Known { election_timeout: timers.election_max, ..Known::default() }))
+    }
+
+    /// How recently a replica must have answered to count as following. It spans several heartbeats.
+    pub(super) fn liveness_window(&self) -> Duration {
+        self.0.election_timeout.max(Duration::from_secs(2))
+    }
+
     pub(super) fn of(&self, metrics: Metrics) {
         self.0.metrics.get_or_init(|| metrics);
     }
@@ -46,7 +57,7 @@ impl Progress {
         let metrics = self.0.metrics.get()?.borrow_watched();
         let answers = |replica: &u64| {
             let answered = metrics.heartbeat.as_ref().and_then(|all| all.get(replica)?.as_ref());
-            answered.is_some_and(|answered| answered.elapsed() <= ANSWERED)
+            answered.is_some_and(|answered| answered.elapsed() <= self.liveness_window())
         };
         let replication = metrics.replication.as_ref()?.iter();
         let matched = replication.filter_map(|(replica, matched)| {

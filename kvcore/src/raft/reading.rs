@@ -130,9 +130,9 @@ impl Group {
         held.is_some_and(|held| held.term == term)
     }
 
-    /// Whether this replica leads by its lease, however far it has applied the log.
+    /// Whether this replica leads and a quorum has answered within [`lease`](Group::lease). Not enough for a read.
     pub fn has_lease(&self) -> bool {
-        self.lease.held(&self.metrics.borrow_watched()).is_some()
+        self.lease.has_quorum(&self.metrics.borrow_watched())
     }
 
     /// How long a leader may take it that it leads after a quorum has last confirmed it.

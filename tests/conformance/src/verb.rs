@@ -155,6 +155,8 @@ pub struct Settings {
     disk_reserve: Option<u64>,
     snapshot_rate: Option<u64>,
     compaction_rate: Option<u64>,
+    heartbeat_interval_ms: Option<u64>,
+    election_timeout_ms: Option<u64>,
     timeout_ms: Option<u64>,
 }
 
@@ -368,9 +370,10 @@ impl OfNeither {
     /// Begins the call.
     pub fn begin(self) -> Call {
         match self {
-            OfNeither::Open(settings) => {
-                Call::of(Node::start((*settings).into()), |node| Ok(Outcome::Node(node)))
-            }
+            OfNeither::Open(settings) => match (*settings).try_into() {
+                Ok(config) => Call::of(Node::start(config), |node| Ok(Outcome::Node(node))),
+                Err(error) => Call::blocking(move || Err(error)),
+            },
             OfNeither::Connect { endpoints, timeout_ms } => connect(&endpoints, timeout_ms),
             OfNeither::Write { directory, name, content } => Call::blocking(move || {
                 std::fs::write(directory.join(name), &content.0)?;
@@ -380,8 +383,10 @@ impl OfNeither {
     }
 }
 
-impl From<Settings> for NodeConfig {
-    fn from(given: Settings) -> NodeConfig {
+impl TryFrom<Settings> for NodeConfig {
+    type Error = kvcore::api::Error;
+
+    fn try_from(given: Settings) -> kvcore::api::Result<NodeConfig> {
         let usual = NodeConfig::default();
         let storage = StorageConfig {
             memory_limit: given.memory_limit.unwrap_or(usual.storage.memory_limit),
@@ -390,7 +395,7 @@ impl From<Settings> for NodeConfig {
             snapshot_rate: given.snapshot_rate.unwrap_or(usual.storage.snapshot_rate),
             compaction_rate: given.compaction_rate.unwrap_or(usual.storage.compaction_rate),
         };
-        NodeConfig {
+        Ok(NodeConfig {
             listen: given.listen.unwrap_or(usual.listen),
             advertise: given.advertise,
             data_dir: given.data_dir,
@@ -405,8 +410,12 @@ impl From<Settings> for NodeConfig {
             weight: given.weight.unwrap_or(usual.weight),
             start_timeout: given.timeout_ms.map_or(usual.start_timeout, Duration::from_millis),
             storage,
+            timers: kvcore::api::Timers::new(
+                given.heartbeat_interval_ms.map(Duration::from_millis),
+                given.election_timeout_ms.map(Duration::from_millis),
+            )?,
             ..usual
-        }
+        })
     }
 }
 

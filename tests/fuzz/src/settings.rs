@@ -9,7 +9,7 @@ use crate::arguments::{address, slice, text};
 
 /// Sets one of them.
 pub fn set(options: *mut distkv_options, input: &mut Input<'_>) -> *mut distkv_error {
-    let which = input.byte() % 31;
+    let which = input.byte() % 33;
     let (address, text) = (address(input), text(input));
     let text = text.as_ref().map_or(std::ptr::null(), |text| text.as_ptr());
     let number = input.number();
@@ -45,6 +45,8 @@ pub fn set(options: *mut distkv_options, input: &mut Input<'_>) -> *mut distkv_e
         27 => distkv_options_set_end(options, slice(input)),
         28 => distkv_options_set_reverse(options, number & 1 == 1),
         29 => distkv_options_set_limit(options, number),
-        _ => distkv_options_set_keys_only(options, number & 1 == 1),
+        30 => distkv_options_set_keys_only(options, number & 1 == 1),
+        31 => distkv_options_set_heartbeat_interval_ms(options, number as u32),
+        _ => distkv_options_set_election_timeout_ms(options, number as u32),
     }
 }

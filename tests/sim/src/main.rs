@@ -38,6 +38,9 @@ pub struct Options {
     /// Nothing goes wrong.
     #[arg(long)]
     quiet: bool,
+    /// Each start of a node draws its own election timeout.
+    #[arg(long)]
+    mixed_timeouts: bool,
     /// The bug that is planted, and is to be found: one of `kvcore::types::Bug`.
     #[arg(long)]
     plant: Option<String>,

@@ -36,7 +36,7 @@ pub fn run(options: &Options) -> ExitCode {
                         return;
                     }
                     let told = tell(seed, options, plant);
-                    sum.lock().unwrap().add(seed, told, plant);
+                    sum.lock().unwrap().add(seed, told, options);
                 }
             });
         }
@@ -69,6 +69,9 @@ fn tell(seed: u64, options: &Options, plant: Option<&str>) -> Result<Told, Strin
     if options.quiet {
         command.arg("--quiet");
     }
+    if options.mixed_timeouts {
+        command.arg("--mixed-timeouts");
+    }
     if let Some(bug) = plant {
         command.arg("--plant").arg(bug);
     }
@@ -97,7 +100,7 @@ struct Sum {
 }
 
 impl Sum {
-    fn add(&mut self, seed: u64, told: Result<Told, String>, planted: Option<&str>) {
+    fn add(&mut self, seed: u64, told: Result<Told, String>, options: &Options) {
         self.seeds += 1;
         let violation = match told {
             Ok(told) => {
@@ -114,8 +117,11 @@ impl Sum {
             Err(said) => Some(said),
         };
         if let Some(violation) = violation {
-            match planted {
-                None => println!("seed {seed}: {violation}\n  again: make sim SEED={seed}\n"),
+            let mixed = if options.mixed_timeouts { " MIXED=1" } else { "" };
+            match &options.plant {
+                None => {
+                    println!("seed {seed}: {violation}\n  again: make sim SEED={seed}{mixed}\n")
+                }
                 Some(bug) => {
                     let why: Vec<&str> = violation.lines().take(2).collect();
                     println!("{bug} is found by seed {seed}: {}", why.join(" "));

@@ -1,8 +1,12 @@
 //! The hosts, and the nodes on them.
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
-use kvcore::api::{Error, Founding, Kind, Node, NodeConfig, StorageConfig};
+use kvcore::api::{Error, Founding, Kind, Node, NodeConfig, StorageConfig, Timers};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
 
 use crate::machine::{self, HostId};
 
@@ -27,6 +31,8 @@ pub struct Seat {
     life: Arc<Mutex<Life>>,
     /// Whether there is to be a node.
     pub taken: bool,
+    /// Draws the election timeout of each start; without it the default holds.
+    timeouts: Option<StdRng>,
 }
 
 /// Where the node of a host is dialled.
@@ -40,8 +46,9 @@ pub fn data_dir(host: HostId) -> String {
 }
 
 impl Seat {
-    pub fn new(host: HostId) -> Seat {
-        Seat { host, life: Arc::new(Mutex::new(Life::Down)), taken: false }
+    pub fn new(host: HostId, timeouts_seed: Option<u64>) -> Seat {
+        let timeouts = timeouts_seed.map(|seed| StdRng::seed_from_u64(seed << 8 | host as u64));
+        Seat { host, life: Arc::new(Mutex::new(Life::Down)), taken: false, timeouts }
     }
 
     pub fn host(&self) -> HostId {
@@ -56,6 +63,8 @@ impl Seat {
     pub fn start(&mut self, others: &[HostId]) {
         self.taken = true;
         let join = others.iter().filter(|other| **other != self.host);
+        let election = self.timeouts.as_mut().and_then(|rng| [150, 300, 1000, 3000].choose(rng));
+        let election = election.map(|ms| Duration::from_millis(*ms));
         let config = NodeConfig {
             listen: address(self.host),
             data_dir: Some(data_dir(self.host).into()),
@@ -67,6 +76,7 @@ impl Seat {
                 disk_reserve: MIB,
                 ..StorageConfig::default()
             },
+            timers: Timers::new(None, election).unwrap(),
             ..NodeConfig::default()
         };
         *self.life() = Life::Starting;

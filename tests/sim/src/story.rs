@@ -54,7 +54,8 @@ pub fn tell(seed: u64, options: &Options) -> Told {
 }
 
 fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
-    let mut seats: Vec<Seat> = (1..=HOSTS).map(Seat::new).collect();
+    let mut seats: Vec<Seat> =
+        (1..=HOSTS).map(|host| Seat::new(host, options.mixed_timeouts.then_some(seed))).collect();
     let hosts: Vec<HostId> = seats.iter().map(Seat::host).collect();
     seats[0].start(&[]);
     wait(RECOVERY, || seats[0].node().map(drop).ok_or_else(|| "nothing is founded".into()))?;

@@ -82,6 +82,8 @@ static const struct {
     {.name = "disk_reserve", .u64 = distkv_options_set_disk_reserve},
     {.name = "snapshot_rate", .u64 = distkv_options_set_snapshot_rate},
     {.name = "compaction_rate", .u64 = distkv_options_set_compaction_rate},
+    {.name = "heartbeat_interval_ms", .u32 = distkv_options_set_heartbeat_interval_ms},
+    {.name = "election_timeout_ms", .u32 = distkv_options_set_election_timeout_ms},
     {.name = "moves_per_node", .u32 = distkv_options_set_moves_per_node},
     {.name = "move_rate", .u64 = distkv_options_set_move_rate},
     {.name = "paused", .flag = distkv_options_set_paused},

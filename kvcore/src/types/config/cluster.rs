@@ -109,7 +109,11 @@ fn differs<T: PartialEq + std::fmt::Display>(
     }
 }
 
-fn out_of_range(name: &'static str, value: impl std::fmt::Display, allowed: String) -> Error {
+pub(super) fn out_of_range(
+    name: &'static str,
+    value: impl std::fmt::Display,
+    allowed: String,
+) -> Error {
     Error::new(Kind::InvalidArgument, "setting out of range")
         .with("setting", name)
         .with("value", value)

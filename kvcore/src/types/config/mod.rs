@@ -8,9 +8,11 @@
 mod cluster;
 mod node;
 mod storage;
+mod timers;
 mod tuning;
 
 pub use cluster::{ClusterConfig, Founding};
-pub use node::{NodeConfig, Timers, check_address, weight_milli};
+pub use node::{NodeConfig, check_address, weight_milli};
 pub use storage::StorageConfig;
+pub use timers::Timers;
 pub use tuning::{Retune, Tuning};

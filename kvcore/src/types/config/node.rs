@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::cluster::Founding;
 use super::storage::StorageConfig;
+use super::timers::Timers;
 use crate::types::error::{Error, Kind, Result};
 use crate::types::limits::Limits;
 
@@ -60,28 +61,6 @@ impl Default for NodeConfig {
     }
 }
 
-/// How long nodes wait for each other. They must be the same on all nodes of a cluster, or a read by lease can miss what was
-/// written a moment ago: a leader goes by its own when it counts on it that no other one is elected.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Timers {
-    /// Between two signs of life of a leader. An answer must not take longer from node to node and back. Default: 250 ms.
-    pub heartbeat: Duration,
-    /// The least a follower waits for one before it asks to be leader. Default: 750 ms.
-    pub election_min: Duration,
-    /// The most. Default: 1 s.
-    pub election_max: Duration,
-}
-
-impl Default for Timers {
-    fn default() -> Self {
-        Timers {
-            heartbeat: Duration::from_millis(250),
-            election_min: Duration::from_millis(750),
-            election_max: Duration::from_millis(1000),
-        }
-    }
-}
-
 impl NodeConfig {
     /// Checks every field, without touching disk or network.
     ///
@@ -101,19 +80,7 @@ impl NodeConfig {
             check_address(address)?;
         }
         weight_milli(self.weight)?;
-        let timers = &self.timers;
-        if timers.heartbeat.is_zero()
-            || timers.heartbeat.saturating_mul(2) > timers.election_min
-            || timers.election_min >= timers.election_max
-        {
-            return Err(Error::new(
-                Kind::InvalidArgument,
-                "timers out of order: 2 heartbeats <= election_min < election_max",
-            )
-            .with("heartbeat_ms", timers.heartbeat.as_millis())
-            .with("election_min_ms", timers.election_min.as_millis())
-            .with("election_max_ms", timers.election_max.as_millis()));
-        }
+        self.timers.validate()?;
         self.limits.validate()?;
         self.storage.validate()?;
         self.founding.found(self.data_dir.is_some())?;

@@ -374,6 +374,8 @@ private:
         with_.read("disk_reserve", options.disk_reserve);
         with_.read("snapshot_rate", options.snapshot_rate);
         with_.read("compaction_rate", options.compaction_rate);
+        with_.read("heartbeat_interval_ms", options.heartbeat_interval);
+        with_.read("election_timeout_ms", options.election_timeout);
         options.timeout = with_.timeout();
         opened_.node = std::make_shared<distkv::node>(distkv::node::open(options).value());
     }

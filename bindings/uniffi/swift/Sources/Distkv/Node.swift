@@ -41,6 +41,10 @@ public final class Node: Sendable {
     ///   - diskReserve: bytes of disk held back to clear up with when it is full. `nil`: 256 MiB.
     ///   - snapshotRate: bytes a second sent of snapshots. `nil`: 16 MiB.
     ///   - compactionRate: bytes a second written in the background. `nil`: 256 MiB.
+    ///   - heartbeatInterval: the interval between Raft heartbeats, 10 ms to a third of `electionTimeout`; keep it
+    ///     above the round trip between nodes. `nil`: a quarter of `electionTimeout`.
+    ///   - electionTimeout: how long followers wait for a silent leader before they may elect another, 100 ms to
+    ///     10 s. `nil`: 1 s.
     public static func start(
         dataDir: String? = nil,
         listen: String = "127.0.0.1:0",
@@ -57,7 +61,9 @@ public final class Node: Sendable {
         logBudget: Int? = nil,
         diskReserve: Int? = nil,
         snapshotRate: Int? = nil,
-        compactionRate: Int? = nil
+        compactionRate: Int? = nil,
+        heartbeatInterval: Duration? = nil,
+        electionTimeout: Duration? = nil
     ) async throws -> Node {
         let options = NodeOptions(
             dataDir: dataDir, listen: listen, join: join, advertise: advertise, bootstrap: bootstrap,
@@ -65,7 +71,8 @@ public final class Node: Sendable {
             vnodes: vnodes.map(Int64.init), zone: zone, weight: weight, startTimeoutMs: startTimeout.milliseconds,
             memoryLimit: memoryLimit.map(Int64.init), logBudget: logBudget.map(Int64.init),
             diskReserve: diskReserve.map(Int64.init), snapshotRate: snapshotRate.map(Int64.init),
-            compactionRate: compactionRate.map(Int64.init))
+            compactionRate: compactionRate.map(Int64.init), heartbeatIntervalMs: heartbeatInterval?.milliseconds,
+            electionTimeoutMs: electionTimeout?.milliseconds)
         return Node(try await call { try await NodeHandle.start(options: options, cancel: $0) })
     }
 

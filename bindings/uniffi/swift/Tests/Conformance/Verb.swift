@@ -215,13 +215,16 @@ extension Node {
         let (memoryLimit, logBudget) = (try with.int("memory_limit"), try with.int("log_budget"))
         let (diskReserve, snapshotRate) = (try with.int("disk_reserve"), try with.int("snapshot_rate"))
         let compactionRate = try with.int("compaction_rate")
+        let heartbeatInterval = try with.time("heartbeat_interval_ms")
+        let electionTimeout = try with.time("election_timeout_ms")
         return {
             .node(
                 try await Node.start(
                     dataDir: dataDir, listen: listen, join: join, advertise: advertise, bootstrap: bootstrap,
                     partitions: partitions, replicationFactor: replicationFactor, vnodes: vnodes, zone: zone,
                     weight: weight, startTimeout: timeout, memoryLimit: memoryLimit, logBudget: logBudget,
-                    diskReserve: diskReserve, snapshotRate: snapshotRate, compactionRate: compactionRate))
+                    diskReserve: diskReserve, snapshotRate: snapshotRate, compactionRate: compactionRate,
+                    heartbeatInterval: heartbeatInterval, electionTimeout: electionTimeout))
         }
     }
 }

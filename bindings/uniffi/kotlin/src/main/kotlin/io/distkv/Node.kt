@@ -68,6 +68,10 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
          * @param diskReserve bytes of disk held back to clear up with when it is full. `null`: 256 MiB.
          * @param snapshotRate bytes a second sent of snapshots. `null`: 16 MiB.
          * @param compactionRate bytes a second written in the background. `null`: 256 MiB.
+         * @param heartbeatInterval the interval between Raft heartbeats, 10 ms to a third of [electionTimeout]; keep it
+         * above the round trip between nodes. `null`: a quarter of [electionTimeout].
+         * @param electionTimeout how long followers wait for a silent leader before they may elect another, 100 ms to
+         * 10 s. `null`: 1 s.
          */
         public suspend fun start(
             dataDir: String? = null,
@@ -86,6 +90,8 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
             diskReserve: Long? = null,
             snapshotRate: Long? = null,
             compactionRate: Long? = null,
+            heartbeatInterval: Duration? = null,
+            electionTimeout: Duration? = null,
         ): Node {
             val options = NodeOptions(
                 dataDir = dataDir,
@@ -104,8 +110,33 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 diskReserve = diskReserve,
                 snapshotRate = snapshotRate,
                 compactionRate = compactionRate,
+                heartbeatIntervalMs = heartbeatInterval?.milliseconds(),
+                electionTimeoutMs = electionTimeout?.milliseconds(),
             )
             return Node(awaited { NodeHandle.start(options) }).also(Running::add)
         }
+
+        @Deprecated("Kept for programs compiled without the timer parameters", level = DeprecationLevel.HIDDEN)
+        public suspend fun start(
+            dataDir: String? = null,
+            listen: String = "127.0.0.1:0",
+            join: List<String> = emptyList(),
+            advertise: String? = null,
+            bootstrap: Boolean = false,
+            partitions: Int? = null,
+            replicationFactor: Int? = null,
+            vnodes: Int? = null,
+            zone: String? = null,
+            weight: Double = 1.0,
+            startTimeout: Duration = 60.seconds,
+            memoryLimit: Long? = null,
+            logBudget: Long? = null,
+            diskReserve: Long? = null,
+            snapshotRate: Long? = null,
+            compactionRate: Long? = null,
+        ): Node = start(
+            dataDir, listen, join, advertise, bootstrap, partitions, replicationFactor, vnodes, zone, weight,
+            startTimeout, memoryLimit, logBudget, diskReserve, snapshotRate, compactionRate, null, null,
+        )
     }
 }

@@ -36,6 +36,7 @@ suspend fun begin(handle: Any, verb: String, arguments: Map<String, Any?>): Any?
     handle::class.memberProperties.find { it.name == name }?.let { return it.getter.call(handle) }
     // Of several, the one that takes only bytes: text becomes that here.
     val method = handle::class.memberFunctions.filter { it.name == name }
+        .filter { method -> method.annotations.none { it is Deprecated } }
         .minByOrNull { method -> method.valueParameters.count { "String" in it.type.toString() } }
         ?: throw Problem("there is no such verb")
     val own = when (verb) {
