@@ -4,6 +4,7 @@
 //! a node off, all relays stop carrying what it sent or is to get: it hears nothing and nobody hears it, as when its
 //! cable is pulled. Who opened a connection is asked of the kernel, since all come from the same address.
 
+use std::collections::HashMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -22,7 +23,7 @@ pub struct Network {
 
 #[derive(Default)]
 struct Wires {
-    cut: Mutex<Option<Cut>>,
+    cut: Mutex<Option<Arc<Cut>>>,
     mended: Condvar,
 }
 
@@ -32,12 +33,20 @@ struct Cut {
     inside: String,
     /// Its process.
     pid: u32,
+    /// Whether the process opened a connection, by its ports. Finding out is too slow to do for every packet.
+    opened: Mutex<HashMap<[u16; 2], bool>>,
 }
 
 impl Cut {
     /// Whether it is at an end of a connection that was opened between those ports, and goes on to that address.
     fn concerns(&self, ports: [u16; 2], to: &str) -> bool {
-        self.inside == to || owns(self.pid, ports)
+        if self.inside == to {
+            return true;
+        }
+        let known = self.opened.lock().get(&ports).copied();
+        let opened = known.unwrap_or_else(|| owns(self.pid, ports));
+        self.opened.lock().insert(ports, opened);
+        opened
     }
 }
 
@@ -49,7 +58,8 @@ impl Network {
     #[track_caller]
     pub fn cut(&self, seat: &Seat) {
         let inside = seat.inside.clone().expect("the seat is on a network");
-        let before = self.wires.cut.lock().replace(Cut { inside, pid: seat.pid() });
+        let cut = Cut { inside, pid: seat.pid(), opened: Mutex::default() };
+        let before = self.wires.cut.lock().replace(Arc::new(cut));
         assert!(before.is_none(), "one at a time");
     }
 
@@ -76,6 +86,10 @@ impl Wires {
     fn connect(self: Arc<Self>, near: TcpStream, to: &str) {
         let Some(ports) = ports(&near) else { return };
         // Who dials has not closed its end yet, so the kernel still knows whose that is.
+        if let Some(cut) = &*self.cut.lock() {
+            // An earlier connection may have had the same ports.
+            cut.opened.lock().remove(&ports);
+        }
         if !self.carries(ports, to) {
             return;
         }
@@ -100,10 +114,11 @@ impl Wires {
     /// Whether that connection is whole. If it is cut, this says so only when it is mended: until then either
     /// end takes the other for silent, and not for closed.
     fn carries(&self, ports: [u16; 2], to: &str) -> bool {
-        let mut cut = self.cut.lock();
-        if !cut.as_ref().is_some_and(|cut| cut.concerns(ports, to)) {
+        let cut = self.cut.lock().clone();
+        if !cut.is_some_and(|cut| cut.concerns(ports, to)) {
             return true;
         }
+        let mut cut = self.cut.lock();
         while cut.is_some() {
             self.mended.wait(&mut cut);
         }

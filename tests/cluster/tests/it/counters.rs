@@ -28,6 +28,7 @@ fn value(entry: &Entry) -> u64 {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn increments_by_compare_and_set_are_exact() {
     let counts = std::env::var("COUNTS").ok().filter(|text| !text.is_empty());
     let counts: u64 = counts.map_or(FEW, |text| text.parse().expect("COUNTS is a number"));
@@ -72,7 +73,8 @@ fn increments_by_compare_and_set_are_exact() {
         let mut next = all / 8;
         while done.load(Ordering::Relaxed) < all || kills < KILLS || transfers < TRANSFERS {
             assert!(began.elapsed() < 10 * PATIENCE, "{kills} kills, {transfers} transfers");
-            if done.load(Ordering::Relaxed) >= next {
+            // Once only transfers are missing the kills stop: one before every transfer can keep all from succeeding.
+            if done.load(Ordering::Relaxed) >= next && (next <= all || kills < KILLS) {
                 next += all / 8;
                 let victim = kills % cluster.seats.len();
                 cluster.seats[victim].kill();
