@@ -33,7 +33,7 @@ HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h incl
 PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
-.PHONY: help setup build trained kotlin swift demo polyglot-demo test test-rust test-sim test-python test-c test-install test-kotlin test-swift \
+.PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
 	test-polyglot conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-bindings placement check \
 	fix reference header install clean
 
@@ -110,6 +110,10 @@ $(JAR): $(UNIFFI) $(call sources,bindings/uniffi/kotlin)
 
 kotlin: $(JAR) ## the Kotlin package, with all it needs, into dist/kotlin/lib
 
+HAS_KOTLIN := { command -v javac && command -v mvn; } >/dev/null
+kotlin-if-available: setup
+	@if $(HAS_KOTLIN); then $(MAKE) --no-print-directory kotlin SKIP_SETUP=1; else echo 'skipped: Kotlin needs a JDK and Maven'; fi
+
 # What has not changed keeps its time, so that Swift compiles only what has.
 SWIFT := dist/swift/distkv/lib/libdistkv_uniffi.so
 $(SWIFT): $(UNIFFI) $(call sources,bindings/uniffi/swift)
@@ -158,19 +162,33 @@ install: ## copy dist/ to $(DESTDIR)$(PREFIX), with the manual and completions; 
 
 ## --- proving ------------------------------------------------------------------------------------
 
-test: test-rust test-sim test-python test-c test-install test-kotlin test-swift test-polyglot conformance ## every test: Rust, simulated clusters, Python, C, a clean installation, Kotlin, Swift, all together, the same scripts in each (each also alone: test-rust, ...)
+test: test-rust test-sim test-python test-fixture test-c test-kotlin test-swift conformance ## the tests that every change must pass, in every language (each also alone: test-rust, ...)
+
+test-full: test test-long test-injected test-sanitizers test-install test-polyglot compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, compatibility
 
 # The tests of whole clusters start what was built, not a second, unoptimized build of it. The
 # extension module has nothing for cargo to test: Python tests it. Always the same packages: others would
 # ask for other features of what they share, and have it compiled anew.
 TESTS := cargo test --no-fail-fast --workspace --exclude distkv-python --locked
-test-rust: build
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS)
+# Most tests wait for timers and disks, so more of them run at once than there are cores.
+THREADS ?= $(shell echo $$((2 * $$(nproc))))
+test-rust: $(BINARY)
+	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) -- --test-threads=$(THREADS) $(ONLY)
+
+test-long: $(BINARY)
+	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) --test it -- --ignored $(ONLY)
 
 # Without RocksDB, so that is not looked for. Only our own crates have their level of optimization from here.
-SIM := export ROCKSDB_LIB_DIR=unused; $(ENV) CARGO_PROFILE_DEV_OPT_LEVEL=2 cargo run --quiet --locked -p sim --features machine --
-test-sim: setup ## a few simulated clusters, and eight bugs that they must find (5 minutes, and 3 to build)
+SIM_OPT := 2
+SIM = export ROCKSDB_LIB_DIR=unused; $(ENV) CARGO_PROFILE_DEV_OPT_LEVEL=$(SIM_OPT) cargo run --quiet --locked -p sim --features machine --
+# For a few seeds, optimizing takes longer than it saves.
+test-sim: SIM_OPT := 0
+test-sim: setup
+	$(SIM) --seeds 3
+
+test-injected: setup
 	$(SIM) --seeds 8
+	$(SIM) --seeds 8 --mixed-timeouts
 	$(SIM) --seeds 200 --plant SkippedSync
 	$(SIM) --seeds 200 --plant ForgottenVote
 	$(SIM) --seeds 200 --plant EndlessLease
@@ -180,28 +198,39 @@ test-sim: setup ## a few simulated clusters, and eight bugs that they must find 
 	$(SIM) --seeds 200 --plant BlindCommands
 	$(SIM) --seeds 200 --plant WrongIdentity --quiet
 
+PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
 test-python: build
-	.venv/bin/python -m pytest python/tests examples/python
+	$(PYTEST) --numprocesses=$(THREADS) --dist=loadfile --durations=15 python/tests examples/python
+
+test-fixture: build
+	$(PYTEST) tests/compat/test_fixture.py
+
+compat: build kotlin-if-available $(SWIFT) ## the released version's programs, clients and data against this one
+	$(PYTEST) tests/compat
+	@$(MAKE) --no-print-directory upgrade FROM=468ad0c SKIP_SETUP=1
 
 test-c: build
 	scripts/test-c.sh
 
+test-sanitizers: build
+	scripts/test-c.sh --full
+
 test-install: build
 	scripts/test-install.sh
 
-test-kotlin: $(JAR)
-	scripts/test-kotlin.sh
+test-kotlin: kotlin-if-available
+	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh; fi
 
 test-swift: $(SWIFT)
 	scripts/test-swift.sh
 
 test-polyglot: build $(POLYGLOT)
-	.venv/bin/python -m pytest -c python/pyproject.toml --rootdir . examples/polyglot
+	$(PYTEST) examples/polyglot
 
 conformance: build ## replay the same scripts in every language, and print the table: LANGUAGES="rust python"
 	$(ENV) cargo run --release --quiet --locked -p conformance --bin table -- tests/conformance $(LANGUAGES)
 
-# The rounds; `make test` has a few of them.
+# The rounds; `make test-full` has a few of them.
 kill: ROUNDS ?= 200
 kill: $(BINARY) ## kill nodes at random moments of a load, look for losses: ROUNDS=200 SEED=n, POWER=1 for power failures
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) POWER=$(POWER) \
@@ -224,8 +253,8 @@ upgrade: $(BINARY) ## an older version and this one in one cluster, nodes replac
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test it -- upgrade:: --include-ignored --nocapture
 
 sim: SEEDS ?= 100
-sim: setup ## simulate clusters and all that can go wrong with them: SEEDS=n FIRST=n; SEED=n tells one again, STEPS=file writes down its steps, PLANT=bug has a bug to be found
-	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
+sim: setup ## simulate clusters and all that can go wrong with them: SEEDS=n FIRST=n; SEED=n tells one again, STEPS=file writes down its steps, PLANT=bug has a bug to be found, MIXED=1 varies the election timeouts
+	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
 fuzz: TARGET ?= abi config keys log records wire
@@ -239,15 +268,19 @@ races: setup ## look for undefined behaviour in the C ABI, and for data races in
 BENCH = $(RELEASE) DISTKV_BIN="$$PWD/$(BINARY)" cargo run --release --quiet --locked -p bench --bin
 
 # The data lies beside the build results: /tmp may be in memory, where nothing has to be synced.
-COMPARE = @mkdir -p dist/data; etcd=$$(scripts/etcd.sh); export ETCD_BIN=$$etcd TMPDIR="$$PWD/dist/data"; $(BENCH) compare --
-bench: trained .venv/.plots ## the same load on distkv and on etcd, in one run; writes docs/benchmarks.md (an hour)
-	$(COMPARE) --systems etcd,distkv,embedded,grpc --rounds 2 --seconds 2 --from-rate 500 --json dist/benchmarks.json
-	$(COMPARE) --kills 20 --json dist/kills.json
-	$(COMPARE) --growth --seconds 2 --json dist/growth.json
-	.venv/bin/python tests/bench/report.py docs/benchmarks.md dist/benchmarks.json dist/kills.json dist/growth.json
+COMPARE = mkdir -p dist/data dist/bench; export TMPDIR="$$PWD/dist/data"; $(BENCH) compare --
+STEP_headline := --headline --keys 1000000 --seconds 45 --warm-up 2
+STEP_table := --table --seconds 4
+STEP_curves := --systems etcd,distkv,grpc --loads puts,gets --seconds 2 --warm-up 0.5 --from-rate 2000
+STEP_failover := --kills 10
+STEP_growth := --growth --growth-sizes 4 --seconds 2
+bench: STEPS ?= headline table curves failover growth
+bench: $(BINARY) .venv/.plots ## compare with etcd 3.6 or newer (ETCD_BIN or PATH) and write docs/benchmarks.md (22 minutes); STEPS=name repeats one step
+	@$(foreach step,$(STEPS),$(COMPARE) --publish $(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json;)
+	.venv/bin/python tests/bench/report.py docs/benchmarks.md dist/bench
 
-bench-quick: $(BINARY) ## a part of it, in four minutes; the last line has the ratios that tell the most
-	$(COMPARE) --loads puts,gets,lease-gets,batches --in-flight 1,256,1024 --rounds 2
+bench-quick: $(BINARY) ## a short comparison that publishes nothing (3 minutes); the last line has the main ratios
+	@$(COMPARE) --loads puts,gets,lease-gets,batches --in-flight 1,256
 
 .venv/.plots: tests/bench/requirements.txt .venv/.tools
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check -r $<
@@ -285,10 +318,12 @@ bench-bindings: build ## what a call costs in each language over the same call i
 placement: setup ## what placement and metadata cost for 10 to 1,000 nodes
 	$(BENCH) placement
 
-check: setup .venv/.tools ## format, lints, lock file, header, licences; writes no source
+check: setup .venv/.tools ## format, lints, rustdoc, lock file, header, licences; writes no source
 	cargo metadata --locked --format-version 1 >/dev/null
 	cargo fmt --all --check
-	$(ENV) cargo clippy --workspace --all-targets --locked -- -D warnings
+	$(ENV) cargo clippy --workspace --all-targets --locked --keep-going -- -D warnings
+	$(ENV) RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --keep-going
+	scripts/lint.sh
 	$(ENV) cargo run --quiet --locked -p xtask -- header --check
 	@deny=$$(command -v .venv/bin/cargo-deny cargo-deny | head -n 1) || true; \
 	if [ -n "$$deny" ]; then $$deny --locked check --hide-inclusion-graph licenses bans sources; \

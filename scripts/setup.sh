@@ -45,6 +45,8 @@ missing_packages() {
     have make || printf 'make\n'
     have clang || printf 'clang\n'
     have cmake || printf 'cmake\n'
+    have clang-tidy || printf 'clang-tidy\n'
+    have shellcheck || printf 'shellcheck\n'
     have ninja || printf 'ninja-build\n'
     have valgrind || printf 'valgrind\n'
     # Tests fill small file systems of their own. The tools of the system stand where not everyone looks.

@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # Checks what was built into dist/ as somebody who writes C or C++ finds it: the library, the headers and
-# pkg-config. Then compiles every example and test and runs each three times: as it is, under valgrind, and with the address
+# pkg-config. Then compiles and runs every example and test. With `--full` each also runs under valgrind and with the address
 # sanitizer, where a leak or a bad access is a failure. Two programs that are wrong on purpose show that these two see it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 repo=$PWD
 dist=$repo/dist
+full=false
+[ "${1:-}" != --full ] || full=true
 
 work=$(mktemp -d)
 trap 'jobs -p | xargs -r -I{} kill -- -{} || true; wait; rm -rf "$work"' EXIT
@@ -106,6 +108,7 @@ export ASAN_OPTIONS=exitcode=23
 sanitize=(-fsanitize=address,undefined -fno-sanitize-recover=undefined)
 
 for fault in leak:'definitely lost':LeakSanitizer use_after_free:'Invalid read':heap-use-after-free; do
+    $full || break
     IFS=: read -r name valgrind_says sanitizer_says <<<"$fault"
     source=bindings/c/tests/faulty/$name.c
     attempt "$source compiles" compile "$repo/$source" "$work/faulty" &&
@@ -131,6 +134,7 @@ examine() { # SOURCE
     program=$(mktemp "$work/program.XXXXXX")
     attempt "$source compiles" compile "$path" "$program" || return 0
     attempt "$source" timeout --foreground 300 "$program" || true
+    $full || return 0
     attempt "$source, valgrind" memcheck "$program" || true
     attempt "$source compiles, sanitized" compile "$path" "$program" "${sanitize[@]}" || return 0
     # The sanitizer stands between a program and dlopen, which then does not know the program's rpath.

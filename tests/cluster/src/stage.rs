@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::seat::Seat;
 
 /// Stories that may run at once in one test program: each may have four nodes.
-const STORIES: usize = 2;
+const STORIES: usize = 3;
 
 static RUNNING: Mutex<usize> = Mutex::new(0);
 static ENDED: Condvar = Condvar::new();

@@ -134,7 +134,7 @@ mod tests {
         let dir = scratch.path().join("small");
         let volume = match Volume::mount(&dir, 16) {
             Ok(volume) => volume,
-            Err(reason) => return println!("skipped: {reason}"),
+            Err(reason) => return writeln!(std::io::stderr(), "skipped: {reason}").unwrap(),
         };
         let filled = volume.fill();
         assert!((1 << 20..=16 << 20).contains(&filled), "{filled} bytes");

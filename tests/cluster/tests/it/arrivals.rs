@@ -224,6 +224,7 @@ fn behind_its_flush(arrival: &mut Arrival, rules: &[&str]) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn with_every_sync_made_nothing_is_missing() {
     for (name, story) in [
         ("while it is marked", while_it_is_marked as Story),
@@ -262,6 +263,7 @@ fn the_name_of_the_mark_is_synced() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_mark_goes_for_good_before_the_files_it_speaks_of() {
     fails_without(NAMES, behind_its_flush);
 }

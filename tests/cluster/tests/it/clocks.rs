@@ -27,6 +27,7 @@ fn wait_all_lead(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_leader_whose_calendar_was_years_ahead_refuses_nobody() {
     let stage = Stage::new();
     let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).with_calendar());
@@ -117,6 +118,7 @@ fn write(client: &Client, number: usize, over: &AtomicBool, done: &AtomicU64) ->
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn calendars_that_jump_while_answers_are_lost_have_nothing_applied_twice() {
     let stage = Stage::new();
     let (mut seats, mut proxies) = (Vec::<Seat>::new(), Vec::new());

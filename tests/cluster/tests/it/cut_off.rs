@@ -41,6 +41,7 @@ fn wait_preferred(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_node_that_merely_lost_its_own_link_starts_no_election() {
     let stage = Stage::new();
     let network = Network::default();

@@ -122,6 +122,7 @@ fn damage_that_a_read_comes_upon_costs_a_replica_and_no_answer() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn damage_that_merging_files_comes_upon_is_cleared_away_and_rebuilt_in_the_process() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &FLAGS);
@@ -153,6 +154,7 @@ fn damage_that_merging_files_comes_upon_is_cleared_away_and_rebuilt_in_the_proce
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn damage_in_the_log_of_a_running_leader_is_never_passed_on() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &FLAGS);
@@ -186,6 +188,7 @@ fn damage_in_the_log_of_a_running_leader_is_never_passed_on() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_wiped_node_is_rebuilt_while_the_load_goes_on() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &FLAGS);
@@ -225,6 +228,7 @@ fn a_wiped_node_is_rebuilt_while_the_load_goes_on() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_part_of_the_disk_that_cannot_be_read_costs_a_replica_and_no_answer() {
     let stage = Stage::new();
     let seats = vec![stage.seat("sound-1"), stage.seat("sound-2"), stage.seat("broken").on_power()];

@@ -50,6 +50,7 @@ fn partitions(cluster: &Cluster, seat: usize) -> BTreeMap<String, u64> {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn who_is_back_soon_has_everything_still() {
     let stage = Stage::new();
     let mut cluster = nodes(&stage, 4, PARTITIONS);
@@ -83,6 +84,7 @@ fn who_is_back_soon_has_everything_still() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn who_is_back_late_gives_up_what_it_had_and_gets_a_new_share() {
     let stage = Stage::new();
     let mut cluster = nodes(&stage, 4, PARTITIONS);
@@ -120,6 +122,7 @@ fn who_is_back_late_gives_up_what_it_had_and_gets_a_new_share() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn half_of_the_nodes_are_not_given_up_unless_that_is_asked_for() {
     let stage = Stage::new();
     // Enough of them that those that cannot be made whole would take all the places of those that can.
@@ -176,6 +179,7 @@ fn half_of_the_nodes_are_not_given_up_unless_that_is_asked_for() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn only_who_is_gone_can_be_removed_and_no_majority_with_it() {
     let stage = Stage::new();
     let mut cluster = nodes(&stage, 4, PARTITIONS);

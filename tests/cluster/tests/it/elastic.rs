@@ -26,6 +26,7 @@ fn fill(cluster: &Cluster, mib: u64) -> Ledger {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn nodes_come_leave_and_die_under_load() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &FLAGS);
@@ -78,6 +79,7 @@ fn nodes_come_leave_and_die_under_load() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn while_moves_are_paused_none_begins_and_afterwards_all_are_made() {
     let stage = Stage::new();
     let flags = [&FLAGS[..], &["--partitions=16"]].concat();
@@ -112,6 +114,7 @@ fn while_moves_are_paused_none_begins_and_afterwards_all_are_made() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn no_more_replicas_are_on_their_way_to_a_node_than_the_cluster_is_tuned_to() {
     let stage = Stage::new();
     let flags = [&FLAGS[..], &["--partitions=16", "--snapshot-rate=8MiB"]].concat();
@@ -142,6 +145,7 @@ fn no_more_replicas_are_on_their_way_to_a_node_than_the_cluster_is_tuned_to() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn how_fast_replicas_move_is_changed_in_the_middle_of_it() {
     let stage = Stage::new();
     let flags = [&FLAGS[..], &["--partitions=16"]].concat();

@@ -35,6 +35,7 @@ fn wait_until_whole(seat: &Seat) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn one_of_three_lives_on_with_a_log_that_cannot_be_synced_and_nothing_is_lost() {
     let stage = Stage::new();
     let mut cluster = three(&stage);
@@ -60,6 +61,7 @@ fn one_of_three_lives_on_with_a_log_that_cannot_be_synced_and_nothing_is_lost() 
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn one_of_three_is_whole_again_without_a_restart_once_its_log_can_be_synced() {
     let stage = Stage::new();
     let mut cluster = three(&stage);
@@ -91,6 +93,7 @@ fn one_of_three_is_whole_again_without_a_restart_once_its_log_can_be_synced() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn what_was_applied_before_it_was_logged_is_on_disk_when_the_log_goes_on_behind_it() {
     let stage = Stage::new();
     let mut cluster = three(&stage);
@@ -118,6 +121,7 @@ fn what_was_applied_before_it_was_logged_is_on_disk_when_the_log_goes_on_behind_
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_disk_that_cannot_be_read_for_a_moment_costs_no_replica() {
     let stage = Stage::new();
     let seats = vec![stage.seat("broken").on_power(), stage.seat("sound-1"), stage.seat("sound-2")];
@@ -144,6 +148,7 @@ fn a_disk_that_cannot_be_read_for_a_moment_costs_no_replica() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_single_node_writes_again_without_a_restart_once_its_log_can_be_synced() {
     let stage = Stage::new();
     let mut cluster = Cluster::found(vec![stage.seat("alone").on_power()], &["--partitions=16"]);
@@ -200,6 +205,7 @@ fn a_node_whose_log_is_damaged_when_it_is_opened_anew_ends_and_is_done_without()
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_node_that_cannot_write_its_log_says_so_in_few_words() {
     const WINDOW: Duration = Duration::from_secs(2);
     let stage = Stage::new();

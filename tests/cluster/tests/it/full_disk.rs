@@ -115,6 +115,7 @@ fn a_single_node_reads_on_when_its_disk_is_full_and_writes_when_there_is_space()
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn one_of_three_hands_over_when_its_disk_is_full_and_is_whole_when_there_is_space() {
     let stage = Stage::new();
     let Some(volume) = volume(&stage, "small") else { return };
@@ -147,6 +148,7 @@ fn one_of_three_hands_over_when_its_disk_is_full_and_is_whole_when_there_is_spac
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn two_of_three_with_full_disks_follow_far_enough_for_reads() {
     let stage = Stage::new();
     let Some(first) = volume(&stage, "small-1") else { return };
@@ -181,6 +183,7 @@ fn two_of_three_with_full_disks_follow_far_enough_for_reads() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn what_a_dead_node_held_is_made_anew_although_the_next_in_line_is_full() {
     let stage = Stage::new();
     let Some(volume) = volume(&stage, "small") else { return };
@@ -245,6 +248,7 @@ fn fill_until_nothing_arrives(full: &Seat, taker: &Seat) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_snapshot_that_comes_to_a_full_disk_comes_again_when_there_is_space() {
     let stage = Stage::new();
     let Some(volume) = volume(&stage, "small") else { return };
@@ -291,6 +295,7 @@ fn a_snapshot_that_comes_to_a_full_disk_comes_again_when_there_is_space() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_snapshot_that_finds_no_space_where_it_is_made_is_made_when_there_is() {
     let stage = Stage::new();
     let Some(volume) = volume(&stage, "small") else { return };

@@ -9,6 +9,7 @@ use kvcore::api::{Client, ClientOptions, MemberStatus, Status};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "long: make test-full"]
 fn replicas_follow_the_nodes_under_load() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 1, &["--partitions=64"]);

@@ -83,6 +83,7 @@ fn a_wiped_node_takes_the_place_of_the_one_that_was_at_its_address() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn an_empty_directory_takes_no_place_of_a_member_that_is_needed() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 5, &["--partitions=64"]);

@@ -23,6 +23,7 @@ const CHECK: u64 = 25;
 const FEW: u64 = 10;
 
 #[test]
+#[ignore = "long: make test-full"]
 fn random_kills_lose_nothing() {
     let number = |name: &str| {
         let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;

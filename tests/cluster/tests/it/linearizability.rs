@@ -120,6 +120,7 @@ fn judge(
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn all_that_callers_see_is_linearizable_whoever_dies_or_stops() {
     let (rounds, seed) = (number("ROUNDS", FEW), number("SEED", 1));
     let stage = Stage::new();

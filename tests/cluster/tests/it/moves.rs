@@ -40,6 +40,7 @@ const ROLES: [&str; 5] =
     ["source", "target", "leader of the partition", "leader of metadata", "anybody"];
 
 #[test]
+#[ignore = "long: make test-full"]
 fn kills_amid_moves_lose_nothing() {
     let number = |name: &str| {
         let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;

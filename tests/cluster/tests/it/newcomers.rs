@@ -100,16 +100,19 @@ fn newcomers(nodes: usize, copies: usize, turns: &[Turn]) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn whoever_leaves_or_dies_while_it_joins_three_takes_nothing_along() {
     newcomers(3, 3, &[Turn::Leave, Turn::Die, Turn::Leave, Turn::Die]);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn whoever_leaves_or_dies_while_it_joins_two_takes_nothing_along() {
     newcomers(2, 3, &[Turn::Die, Turn::Leave]);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn whoever_leaves_while_it_takes_the_place_of_one_of_two_takes_nothing_along() {
     newcomers(2, 2, &[Turn::Leave, Turn::Leave]);
 }

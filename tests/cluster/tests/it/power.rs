@@ -52,6 +52,7 @@ fn a_single_node_killed_in_the_middle_of_a_load_loses_nothing() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn all_nodes_that_lose_power_in_the_middle_of_a_load_lose_nothing() {
     let stage = Stage::new();
     let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_power());
@@ -103,6 +104,7 @@ fn a_single_node_that_loses_power_in_the_middle_of_a_load_loses_nothing() {
 
 /// A disk may have written some of what it was not asked to sync, in any order. `SEED=n` does the same again.
 #[test]
+#[ignore = "long: make test-full"]
 fn a_single_node_whose_writes_are_torn_by_a_power_failure_loses_nothing() {
     let seed = std::env::var("SEED").ok().and_then(|text| text.parse().ok());
     let seed: u64 = seed.unwrap_or_else(rand::random);

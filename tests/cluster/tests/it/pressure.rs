@@ -70,6 +70,7 @@ fn a_storm_of_writes_is_refused_and_over_when_it_is_over() {
 /// A node that stops answering keeps nobody from getting answers whose keys others lead: not until it is found out, and
 /// not while others take over what it led.
 #[test]
+#[ignore = "long: make test-full"]
 fn a_node_that_stands_still_starves_nobody() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &["--partitions=8"]);
@@ -102,6 +103,7 @@ fn a_node_that_stands_still_starves_nobody() {
 
 /// Several who scan everything again and again do not keep others from reading and writing.
 #[test]
+#[ignore = "long: make test-full"]
 fn huge_scans_starve_nobody() {
     let stage = Stage::new();
     let cluster = Cluster::of(&stage, 1, &["--partitions=8"]);
@@ -116,6 +118,7 @@ fn huge_scans_starve_nobody() {
 /// Nor do those in a program that has a node in it, though what they get comes over the link on which that node follows;
 /// without a third node no write is done unless it does.
 #[test]
+#[ignore = "long: make test-full"]
 fn huge_scans_over_the_link_of_a_follower_starve_nobody() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 2, &["--partitions=8"]);

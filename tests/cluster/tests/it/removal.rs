@@ -11,6 +11,7 @@ const EVEN: Duration = Duration::from_secs(60);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "long: make test-full"]
 fn who_has_the_only_copy_is_removed_by_force_alone_and_what_is_gone_is_told() {
     let stage = Stage::new();
     let partitions = format!("--partitions={PARTITIONS}");
@@ -94,6 +95,7 @@ fn leaves_after_the_dead(cluster: &mut Cluster, leaver: usize, dead: usize) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn of_three_nodes_with_one_down_none_leaves_before_that_is_removed() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &["--partitions=4"]);
@@ -112,6 +114,7 @@ fn of_three_nodes_with_one_down_none_leaves_before_that_is_removed() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn who_holds_what_nobody_else_can_take_leaves_when_the_dead_is_removed() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 4, &["--partitions=4"]);

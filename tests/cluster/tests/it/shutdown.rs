@@ -30,6 +30,7 @@ fn a_node_ends_when_asked_and_has_everything_when_it_is_back() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn nodes_restarted_one_after_the_other_lose_nothing() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &["--partitions=16"]);
@@ -47,6 +48,7 @@ fn nodes_restarted_one_after_the_other_lose_nothing() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn no_call_fails_when_the_nodes_are_asked_to_end_one_after_the_other() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &[]);
@@ -73,6 +75,7 @@ fn no_call_fails_when_the_nodes_are_asked_to_end_one_after_the_other() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn whoever_leads_the_map_hands_it_over_before_the_end() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &["--partitions=4"]);

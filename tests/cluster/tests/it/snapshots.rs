@@ -52,6 +52,7 @@ fn conclude(mut cluster: Cluster, load: Load) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn who_missed_more_than_a_log_keeps_catches_up_by_snapshots_while_the_load_goes_on() {
     let stage = Stage::new();
     let (mut cluster, load) = lagging(&stage, "missed");
@@ -73,6 +74,7 @@ fn who_missed_more_than_a_log_keeps_catches_up_by_snapshots_while_the_load_goes_
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_snapshot_that_is_interrupted_again_and_again_is_never_half_there() {
     let stage = Stage::new();
     let (mut cluster, load) = lagging(&stage, "halved");
@@ -95,6 +97,7 @@ fn a_snapshot_that_is_interrupted_again_and_again_is_never_half_there() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn who_sends_a_snapshot_may_go() {
     let stage = Stage::new();
     let (mut cluster, load) = lagging(&stage, "sender");

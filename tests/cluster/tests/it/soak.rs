@@ -249,6 +249,7 @@ fn table(first: &[Taken], last: &[Taken]) -> String {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
     let number = |name: &str| {
         let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
@@ -298,6 +299,7 @@ fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn what_grows_is_found_out() {
     let first = Taken { memory: 100 << 20, threads: 20, descriptors: 50, disk: 1 << 30 };
     let grown = |memory, threads| Taken { memory, threads, ..first }.grown(&first);

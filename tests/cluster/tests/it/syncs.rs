@@ -183,6 +183,7 @@ fn after_a_kill_before_a_sync(node: &mut Node, rules: &[&str]) {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn with_every_sync_made_nothing_is_missing() {
     for (name, story) in [
         ("in the middle of a load", in_the_middle_of_a_load as Story),
@@ -202,47 +203,56 @@ fn a_batch_of_the_log_is_synced() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_name_of_a_segment_is_synced() {
     fails_without("drop sync */log", in_the_middle_of_a_load);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_header_of_a_segment_is_synced_before_it_has_its_name() {
     fails_without("drop sync */log/*.tmp", before_the_first_batch);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_last_batch_is_synced_again_before_anything_builds_on_it() {
     fails_without("drop sync */log/*.log distkv-node", after_a_kill_before_a_sync);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_identity_is_synced() {
     fails_without("drop sync */identity.new", in_the_middle_of_a_load);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_names_in_the_directory_are_synced() {
     fails_without("drop sync /data", in_the_middle_of_a_load);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn tables_of_the_state_are_synced() {
     fails_without("drop sync */state/*.sst", after_a_close);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_manifest_of_the_state_is_synced() {
     fails_without("drop sync */state/MANIFEST-*", after_a_close);
 }
 
 /// RocksDB writes it under such a name first.
 #[test]
+#[ignore = "long: make test-full"]
 fn the_pointer_to_the_manifest_is_synced() {
     fails_without("drop sync */state/*.dbtmp", after_a_close);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn names_in_the_state_are_synced() {
     fails_without("drop sync */state", after_the_log_was_trimmed);
 }

@@ -45,6 +45,7 @@ impl Story {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn versions_run_together_and_nothing_is_lost_there_and_back() {
     let (old, new) = (older(), binary());
     let old = match &old {

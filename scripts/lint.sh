@@ -1,0 +1,77 @@
+#!/usr/bin/env bash
+# Lints the files outside Rust that were added after the first release, committed or not. Older files are exempt,
+# also when they have been moved. Changes nothing.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+baseline=468ad0c
+ktlint_version=1.8.0
+cache=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}
+
+if ! git cat-file -e "$baseline^{commit}" 2>/dev/null; then
+    echo "lint: commit $baseline is needed to tell new files from old: use a full clone (git fetch --unshallow)" >&2
+    exit 1
+fi
+
+python=() typed=() shell=() c=() cpp=() kotlin=() swift=()
+while IFS= read -r -d '' file; do
+    [ -f "$file" ] || continue
+    case $file in
+    *.py | *.pyi)
+        python+=("$file")
+        case /$file in
+        */test_*.py | */conftest.py | /python/tests/* | /tests/compat/*) ;;
+        *) typed+=("$file") ;;
+        esac
+        ;;
+    *.sh) shell+=("$file") ;;
+    *.c | *.h) c+=("$file") ;;
+    *.cpp | *.hpp) cpp+=("$file") ;;
+    *.kt | *.kts) kotlin+=("$file") ;;
+    *.swift) swift+=("$file") ;;
+    *) if head -n 1 "$file" | grep -qaE '^#!.*[/ ](ba)?sh$'; then shell+=("$file"); fi ;;
+    esac
+done < <(git diff -z --name-only --find-renames --diff-filter=A "$baseline" && git ls-files -z --others --exclude-standard)
+
+run_ruff() { .venv/bin/ruff check --quiet --no-cache "$@" && .venv/bin/ruff format --quiet --no-cache --diff "$@"; }
+run_mypy() { .venv/bin/mypy --config-file python/pyproject.toml --follow-imports silent --cache-dir dist/mypy "$@"; }
+run_shellcheck() { shellcheck --external-sources "$@"; }
+run_clang_tidy_c() { clang-tidy --quiet "$@" -- -x c -std=c11 -Iinclude; }
+run_clang_tidy_cpp() { clang-tidy --quiet "$@" -- -x c++ -std=c++17 -Iinclude; }
+
+run_ktlint() {
+    local jar=$cache/ktlint-cli-$ktlint_version-all.jar
+    if ! command -v mvn >/dev/null; then
+        echo 'lint: skipped: ktlint needs Java and Maven'
+        return
+    fi
+    [ -f "$jar" ] || mvn --batch-mode --quiet org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy \
+        "-Dartifact=com.pinterest.ktlint:ktlint-cli:$ktlint_version:jar:all" "-DoutputDirectory=$cache" || return
+    java -jar "$jar" --relative "$@"
+}
+
+run_swift_format() {
+    if ! scripts/swift.sh swift format --version >/dev/null 2>&1; then
+        echo 'lint: skipped: there is no Swift toolchain with swift-format'
+        return
+    fi
+    scripts/swift.sh swift format lint --strict "$@"
+}
+
+failed=()
+lint() { # TOOL FILE...
+    printf 'lint: %s: %d files\n' "$1" $(($# - 1))
+    [ "$#" -eq 1 ] || "run_$1" "${@:2}" || failed+=("$1")
+}
+lint ruff "${python[@]}"
+lint mypy "${typed[@]}"
+lint shellcheck "${shell[@]}"
+lint clang_tidy_c "${c[@]}"
+lint clang_tidy_cpp "${cpp[@]}"
+lint ktlint "${kotlin[@]}"
+lint swift_format "${swift[@]}"
+
+if [ "${#failed[@]}" -gt 0 ]; then
+    echo "lint: failed: ${failed[*]}" >&2
+    exit 1
+fi
