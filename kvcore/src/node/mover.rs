@@ -289,7 +289,7 @@ async fn ready(core: &Core, wanted: impl Iterator<Item = placement::Replica>) ->
     }
     let asked = by_node.into_iter().map(|(node, heirs)| {
         let ping = message::Ping { heirs, ..message::Ping::default() };
-        core.pool.node(node).call(ping.into(), READY)
+        core.pool.node(node).call(ping.into(), core.config.timers.for_network(READY))
     });
     let answers = futures::future::join_all(asked).await;
     let late = |answer: &Result<reply::Body>| {
@@ -381,7 +381,7 @@ async fn hand_over_preferred(
 
 /// Asks others to lead what is led here, metadata too, and waits a moment for them to do so.
 pub(super) async fn hand_over_all(core: &Core) {
-    let deadline = Instant::now() + HANDOVER;
+    let deadline = Instant::now() + core.config.timers.for_network(HANDOVER);
     let metadata = core.metadata.group();
     let mut map = false;
     loop {

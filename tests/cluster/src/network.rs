@@ -10,6 +10,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
@@ -25,6 +26,7 @@ pub struct Network {
 struct Wires {
     cut: Mutex<Option<Arc<Cut>>>,
     mended: Condvar,
+    delay: Mutex<Duration>,
 }
 
 /// Who is cut off.
@@ -61,6 +63,11 @@ impl Network {
         let cut = Cut { inside, pid: seat.pid(), opened: Mutex::default() };
         let before = self.wires.cut.lock().replace(Arc::new(cut));
         assert!(before.is_none(), "one at a time");
+    }
+
+    /// Delays everything in each direction by at least that long, and by twice as long at most while little is sent.
+    pub fn delay(&self, delay: Duration) {
+        *self.wires.delay.lock() = delay;
     }
 
     /// Mends it. The connections that were cut meanwhile are closed.
@@ -105,8 +112,13 @@ impl Wires {
         while let Ok(read) = source.read(&mut buffer)
             && read > 0
             && self.carries(ports, to)
-            && sink.write_all(&buffer[..read]).is_ok()
-        {}
+        {
+            let delay = *self.delay.lock();
+            thread::sleep(delay);
+            if sink.write_all(&buffer[..read]).is_err() {
+                break;
+            }
+        }
         drop(source.shutdown(Shutdown::Both));
         drop(sink.shutdown(Shutdown::Both));
     }

@@ -8,9 +8,11 @@ const MIN_HEARTBEAT: Duration = Duration::from_millis(10);
 const MIN_ELECTION: Duration = Duration::from_millis(100);
 const DEFAULT_ELECTION: Duration = Duration::from_secs(1);
 const MAX_ELECTION: Duration = Duration::from_secs(10);
+/// Connections do not survive much longer round trips, whatever the timers.
+const MAX_NETWORK_FACTOR: f64 = 4.0;
 
 /// Raft's timers on one node. Nodes that disagree on them stay consistent, lease reads included, but may hold
-/// needless elections.
+/// needless elections. While nodes of 0.1.0 with other than the default timers are members, all must agree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timers {
     /// The interval between a leader's heartbeats. It must exceed the round trip between nodes. Default: 250 ms.
@@ -50,6 +52,12 @@ impl Timers {
             return Err(out_of_range("heartbeat_interval", heartbeat, allowed));
         }
         Ok(Timers { heartbeat, ..timers })
+    }
+
+    /// Scales a timeout that suits the default heartbeat interval to the longer round trips that these timers allow.
+    pub(crate) fn for_network(&self, timeout: Duration) -> Duration {
+        let factor = self.heartbeat.div_duration_f64(Timers::default().heartbeat);
+        timeout.mul_f64(factor.clamp(1.0, MAX_NETWORK_FACTOR))
     }
 
     fn scaled_to(election: Duration) -> Timers {

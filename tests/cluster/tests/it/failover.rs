@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Stage, connect, distkv, eventually};
-use kvcore::api::{CallOptions, Client};
+use cluster::{Cluster, Network, Stage, connect, distkv, eventually, patient};
+use kvcore::api::{CallOptions, Client, PartitionId};
 
 /// Only a deadline: the `failover` benchmark judges how long a failover takes.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn what_is_put_at_one_node_is_got_at_another() {
@@ -91,6 +91,23 @@ fn a_longer_election_timeout_is_rolled_out_and_then_delays_failover() {
     cluster.seats[leader].kill();
     eventually(TIMEOUT, "writes under a new leader", || put_round(&client, 4));
     assert!(before_last_append.elapsed() >= Duration::from_secs(4), "an election came early");
+}
+
+#[test]
+fn leadership_is_transferred_over_a_slow_network() {
+    let (stage, network) = (Stage::new(), Network::default());
+    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_network(&network));
+    let cluster = Cluster::found(seats.collect(), &["--partitions=1", "--election-timeout=4"]);
+    let client = patient(&cluster.endpoints());
+    network.delay(Duration::from_millis(160));
+    // One of the two does not lead already.
+    for target in &cluster.seats[1..] {
+        client.transfer(PartitionId(0), target.node(), CallOptions::default()).wait().unwrap();
+        eventually(TIMEOUT, "the transfer", || match target.led()?.is_empty() {
+            true => Err(format!("{} does not lead", target.label)),
+            false => Ok(()),
+        });
+    }
 }
 
 /// Enough keys that every partition has some.
