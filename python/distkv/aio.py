@@ -30,7 +30,6 @@ from typing import (
     Literal,
     Self,
     TypeAlias,
-    TypedDict,
     TypeVar,
     Unpack,
     cast,
@@ -42,6 +41,7 @@ import distkv
 from . import _native
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
+from ._settings import Settings as _Settings
 from ._status import Member, Status
 
 __all__ = ["Client", "Node", "Scan", "connect", "open"]
@@ -355,28 +355,6 @@ class Scan(Generic[_T_co]):
 
     async def __aexit__(self, *_exception: object) -> None:
         await self.close()
-
-
-class _Settings(TypedDict, total=False):
-    """The keywords of `distkv.Node`."""
-
-    listen: str
-    join: Sequence[str]
-    partitions: int | None
-    replication_factor: int | None
-    vnodes: int | None
-    advertise: str | None
-    bootstrap: bool
-    zone: str | None
-    weight: float
-    start_timeout: float
-    memory_limit: int | None
-    log_budget: int | None
-    disk_reserve: int | None
-    snapshot_rate: int | None
-    compaction_rate: int | None
-    heartbeat_interval: float | None
-    election_timeout: float | None
 
 
 class Node:
