@@ -4,7 +4,10 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.NOTPARALLEL: # cargo uses all cores by itself, and takes a lock
+ifndef PARALLEL
+.NOTPARALLEL: # except for the groups of targets that `make test` runs at once
+endif
+SUBMAKE = $(MAKE) --no-print-directory SKIP_SETUP=1
 
 PREFIX ?= /usr/local
 DESTDIR ?=
@@ -27,6 +30,9 @@ CORE := Cargo.toml Cargo.lock $(wildcard $(COUNTS)) $(call sources,kvcore proto)
 PRODUCTS := $(CORE) $(call sources,bindings/c examples/standalone)
 WHEEL := $(CORE) $(call sources,python examples/standalone)
 
+# $(call cached,NAME,OUTPUTS): runs the target compile-NAME, unless the user's cache has its outputs for these prerequisites.
+cached = @scripts/cached.sh $(1) '$^' '$(2)' $(SUBMAKE) compile-$(1)
+
 BINARY := dist/bin/distkv
 LIBRARY := dist/lib/$(SHARED) dist/lib/libdistkv.a
 HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h include/*.hpp include/distkv/*.hpp)))
@@ -35,7 +41,7 @@ CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-ve
 
 .PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
 	test-polyglot conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-bindings placement check \
-	fix reference header install clean
+	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -51,19 +57,22 @@ build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) .venv/.wheel 
 # One call for both packages, so that what they share is compiled once. A copy that would change
 # nothing is not made; the file is touched so that make sees it as new.
 $(BINARY) $(LIBRARY) &: $(PRODUCTS) | setup
+	$(call cached,native,$(BINARY) $(LIBRARY))
+	@ln -sfn $(SHARED) dist/lib/$(SONAME)
+	@ln -sfn $(SONAME) dist/lib/libdistkv.so
+	@touch $(BINARY) $(LIBRARY)
+
+compile-native:
 	$(RELEASE) cargo build --release --locked -p distkv-standalone -p distkv-c
 	@mkdir -p dist/bin dist/lib
 	@$(ENV) out=$$CARGO_TARGET_DIR/release; \
 	install -C -m 755 $$out/distkv $(BINARY); \
 	install -C -m 755 $$out/libdistkv.so dist/lib/$(SHARED); \
 	install -C -m 644 $$out/libdistkv.a dist/lib/libdistkv.a
-	@ln -sfn $(SHARED) dist/lib/$(SONAME)
-	@ln -sfn $(SONAME) dist/lib/libdistkv.so
-	@touch $(BINARY) $(LIBRARY)
 
 trained: setup ## `make build` for speed: first nodes show the compiler what they do most (15 more minutes)
 	scripts/train.sh $(COUNTS)
-	@$(MAKE) --no-print-directory build SKIP_SETUP=1
+	@$(SUBMAKE) build
 
 dist/include/%: include/%
 	@mkdir -p $(@D)
@@ -85,9 +94,12 @@ dist/lib/cmake/distkv/%: bindings/c/cmake/%.in Cargo.toml
 
 dist/python/.built: $(WHEEL) .venv/.tools | setup
 	@rm -rf dist/python
+	$(call cached,wheel,dist/python)
+	@touch $@
+
+compile-wheel:
 	$(RELEASE) .venv/bin/maturin build --release --locked --manifest-path python/Cargo.toml \
 		--interpreter "$$PWD/.venv/bin/python" --out dist/python
-	@touch $@
 
 .venv/.wheel: dist/python/.built
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --force-reinstall dist/python/*.whl
@@ -97,11 +109,14 @@ dist/python/.built: $(WHEEL) .venv/.tools | setup
 # the library's symbols. Those are left out of what is handed on.
 UNIFFI := dist/uniffi/lib/libdistkv_uniffi.so
 $(UNIFFI): $(CORE) $(wildcard bindings/uniffi/*.toml) $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
+	$(call cached,uniffi,dist/uniffi)
+
+compile-uniffi:
 	$(RELEASE) cargo build --release --locked -p distkv-uniffi
-	@mkdir -p $(@D)
+	@mkdir -p $(dir $(UNIFFI))
 	$(ENV) cargo run --quiet --locked -p uniffi-bindgen -- generate --no-format --language kotlin --language swift \
 		--out-dir dist/uniffi "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
-	@$(ENV) strip -o $@ "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
+	@$(ENV) strip -o $(UNIFFI) "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
 
 JAR := dist/kotlin/lib/distkv.jar
 $(JAR): $(UNIFFI) $(call sources,bindings/uniffi/kotlin)
@@ -111,8 +126,8 @@ $(JAR): $(UNIFFI) $(call sources,bindings/uniffi/kotlin)
 kotlin: $(JAR) ## the Kotlin package, with all it needs, into dist/kotlin/lib
 
 HAS_KOTLIN := { command -v javac && command -v mvn; } >/dev/null
-kotlin-if-available: setup
-	@if $(HAS_KOTLIN); then $(MAKE) --no-print-directory kotlin SKIP_SETUP=1; else echo 'skipped: Kotlin needs a JDK and Maven'; fi
+kotlin-if-available: $(UNIFFI)
+	@if $(HAS_KOTLIN); then $(SUBMAKE) kotlin; else echo 'skipped: Kotlin needs a JDK and Maven'; fi
 
 # What has not changed keeps its time, so that Swift compiles only what has.
 SWIFT := dist/swift/distkv/lib/libdistkv_uniffi.so
@@ -162,7 +177,14 @@ install: ## copy dist/ to $(DESTDIR)$(PREFIX), with the manual and completions; 
 
 ## --- proving ------------------------------------------------------------------------------------
 
-test: test-rust test-sim test-python test-fixture test-c test-kotlin test-swift conformance ## the tests that every change must pass, in every language (each also alone: test-rust, ...)
+# Everything is built first, so that no compiler competes with a cluster's timers. The simulation has its own clock.
+AT_ONCE = $(SUBMAKE) PARALLEL=1 --jobs --output-sync=target
+CONFORMANCE := dist/conformance/table
+test: setup ## the tests that every change must pass, in every language (each also alone: test-rust, test-sim, test-python, test-c, ...)
+	@$(AT_ONCE) test-sim compile-tests build kotlin-if-available compile-swift-tests $(CONFORMANCE)
+	@$(SUBMAKE) test-rust test-python
+	@$(AT_ONCE) test-fixture test-c test-kotlin test-swift
+	@$(SUBMAKE) conformance
 
 test-full: test test-long test-injected test-sanitizers test-install test-polyglot compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, compatibility
 
@@ -175,8 +197,11 @@ THREADS ?= $(shell echo $$((2 * $$(nproc))))
 test-rust: $(BINARY)
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) -- --test-threads=$(THREADS) $(ONLY)
 
+compile-tests: setup
+	$(ENV) $(TESTS) --no-run --quiet
+
 test-long: $(BINARY)
-	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) --test it -- --ignored $(ONLY)
+	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) --test it --test scripts -- --ignored $(ONLY)
 
 # Without RocksDB, so that is not looked for. Only our own crates have their level of optimization from here.
 SIM_OPT := 2
@@ -200,14 +225,14 @@ test-injected: setup
 
 PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
 test-python: build
-	$(PYTEST) --numprocesses=$(THREADS) --dist=loadfile --durations=15 python/tests examples/python
+	$(PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
 
 test-fixture: build
 	$(PYTEST) tests/compat/test_fixture.py
 
 compat: build kotlin-if-available $(SWIFT) ## the released version's programs, clients and data against this one
 	$(PYTEST) tests/compat
-	@$(MAKE) --no-print-directory upgrade FROM=468ad0c SKIP_SETUP=1
+	@$(SUBMAKE) upgrade FROM=468ad0c
 
 test-c: build
 	scripts/test-c.sh
@@ -215,11 +240,16 @@ test-c: build
 test-sanitizers: build
 	scripts/test-c.sh --full
 
-test-install: build
+test-install: build kotlin-if-available $(SWIFT)
 	scripts/test-install.sh
+	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh --install; fi
+	scripts/test-swift.sh --install
 
 test-kotlin: kotlin-if-available
 	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh; fi
+
+compile-swift-tests: $(SWIFT)
+	scripts/swift.sh swift build --build-tests --disable-swift-testing --package-path dist/swift/distkv --scratch-path dist/swift/build || [ $$? = 77 ]
 
 test-swift: $(SWIFT)
 	scripts/test-swift.sh
@@ -227,8 +257,15 @@ test-swift: $(SWIFT)
 test-polyglot: build $(POLYGLOT)
 	$(PYTEST) examples/polyglot
 
-conformance: build ## replay the same scripts in every language, and print the table: LANGUAGES="rust python"
-	$(ENV) cargo run --release --quiet --locked -p conformance --bin table -- tests/conformance $(LANGUAGES)
+$(CONFORMANCE): $(CORE) tests/conformance/Cargo.toml $(call sources,tests/conformance/src) | setup
+	$(call cached,conformance,$(@D))
+
+compile-conformance:
+	$(RELEASE) cargo build --release --locked -p conformance
+	@$(ENV) install -D --strip -t $(dir $(CONFORMANCE)) "$$CARGO_TARGET_DIR"/release/{conformance,table}
+
+conformance: build $(UNIFFI) $(CONFORMANCE) ## replay the same scripts in every language, and print the table: LANGUAGES="rust python"
+	$(CONFORMANCE) tests/conformance $(LANGUAGES)
 
 # The rounds; `make test-full` has a few of them.
 kill: ROUNDS ?= 200
@@ -341,5 +378,5 @@ header: setup ## write include/distkv.h and its reference from bindings/c
 	$(ENV) cargo run --quiet --locked -p xtask -- header
 
 clean: ## remove all build results; RocksDB in the user's cache stays
-	rm -rf dist .venv
+	rm -rf dist .venv "$${DISTKV_CACHE:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv}/products"
 	CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv/target}" cargo clean

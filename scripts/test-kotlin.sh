@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Tests the Kotlin package in dist/kotlin, and builds and runs the program of docs/kotlin.md as it is written there.
+# Tests the Kotlin package in dist/kotlin; with `--install`, builds and runs the program of docs/kotlin.md as it is written there.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-mvn --batch-mode -f bindings/uniffi/kotlin surefire:test
+[ "${1:-}" = --install ] || exec mvn --batch-mode -f bindings/uniffi/kotlin surefire:test
 
 # Each piece of code in the page that has the name of a file.
 room=dist/kotlin/first

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the Swift package in dist/swift/distkv, and builds and runs the program of docs/swift.md as it is written
+# Tests the Swift package in dist/swift/distkv; with `--install`, builds and runs the program of docs/swift.md as it is written
 # there. Where no Swift can be had it says so, and that nothing was tested.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -13,7 +13,7 @@ if [ "$code" -eq 77 ]; then
 fi
 [ "$code" -eq 0 ]
 
-scripts/swift.sh swift test --disable-swift-testing --package-path $room/distkv --scratch-path $room/build
+[ "${1:-}" = --install ] || exec scripts/swift.sh swift test --disable-swift-testing --package-path $room/distkv --scratch-path $room/build
 
 # Each piece of code in the page that has the name of a file.
 rm -rf $room/first/data $room/first/Sources

@@ -41,6 +41,7 @@ fn a_condition_is_kept_at_every_node_and_says_what_holds() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn counters_are_exact_while_a_node_comes_and_goes() {
     const EACH: u64 = 100;
     const COUNTERS: u64 = 10;

@@ -312,6 +312,7 @@ fn what_is_too_much_for_one_call_changes_nothing() {
 /// Keys that are there all along come exactly once, whoever leads or holds them by then, and whatever else is
 /// written meanwhile.
 #[test]
+#[ignore = "long: make test-full"]
 fn a_scan_survives_the_node_it_reads_from() {
     const KEYS: u64 = 20_000;
     let mut cluster = Cluster::start(3, 8, true);

@@ -94,6 +94,7 @@ fn a_hundred_clients_at_once() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn nobody_notices_a_node_that_is_closed() {
     let mut cluster = Cluster::start(3, 8, true);
     let done = AtomicBool::new(false);

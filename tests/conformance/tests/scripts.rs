@@ -12,6 +12,7 @@ fn last_line(output: &Output) -> String {
 }
 
 #[test]
+#[ignore = "make test-full; make conformance runs the same scripts on the release build"]
 fn every_script_passes() {
     let output = replay(&Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts")).unwrap();
     let told = String::from_utf8_lossy(&output.stdout);

@@ -238,26 +238,31 @@ fn with_every_sync_made_nothing_is_missing() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn what_has_arrived_is_synced() {
     fails_without("sync */snapshots/*.run", before_it_is_installed);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_names_of_what_has_arrived_are_synced_before_the_mark_has_its_own() {
     fails_without(NAMES, while_it_is_marked);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_name_of_the_folder_is_synced() {
     fails_without("sync */snapshots", before_it_is_flushed);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_mark_is_synced() {
     fails_without("sync */snapshots/*/mark.new", before_it_is_installed);
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn the_name_of_the_mark_is_synced() {
     fails_without(NAMES, before_it_is_flushed_behind_the_names);
 }

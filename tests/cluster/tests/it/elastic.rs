@@ -79,7 +79,6 @@ fn nodes_come_leave_and_die_under_load() {
 }
 
 #[test]
-#[ignore = "long: make test-full"]
 fn while_moves_are_paused_none_begins_and_afterwards_all_are_made() {
     let stage = Stage::new();
     let flags = [&FLAGS[..], &["--partitions=16"]].concat();

@@ -160,6 +160,7 @@ fn all_that_callers_see_is_linearizable_whoever_dies_or_stops() {
 
 /// If this went through, the test above would prove nothing.
 #[test]
+#[ignore = "long: make test-full"]
 fn stale_reads_are_found_out() {
     let stage = Stage::new();
     let cluster = Cluster::of(&stage, 3, &FLAGS);

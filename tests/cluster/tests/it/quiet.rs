@@ -36,7 +36,7 @@ fn wait_quiet(cluster: &Cluster, client: &Client) {
 
 #[test]
 #[ignore = "long: make test-full"]
-fn nodes_without_work_take_little_and_answer_at_once() {
+fn nodes_without_work_take_little_and_still_answer() {
     let stage = Stage::new();
     let cluster = Cluster::of(&stage, 3, &["--partitions=64"]);
     cluster.wait_even(PATIENCE);
@@ -50,7 +50,7 @@ fn nodes_without_work_take_little_and_answer_at_once() {
 
 #[test]
 #[ignore = "long: make test-full"]
-fn a_leader_that_dies_while_nobody_asks_it_for_anything_is_missed_as_soon() {
+fn a_leader_that_dies_while_nobody_asks_it_for_anything_is_replaced() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &["--partitions=64"]);
     cluster.wait_even(PATIENCE);

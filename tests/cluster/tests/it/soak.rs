@@ -299,7 +299,6 @@ fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
 }
 
 #[test]
-#[ignore = "long: make test-full"]
 fn what_grows_is_found_out() {
     let first = Taken { memory: 100 << 20, threads: 20, descriptors: 50, disk: 1 << 30 };
     let grown = |memory, threads| Taken { memory, threads, ..first }.grown(&first);

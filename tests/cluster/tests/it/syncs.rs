@@ -183,7 +183,6 @@ fn after_a_kill_before_a_sync(node: &mut Node, rules: &[&str]) {
 }
 
 #[test]
-#[ignore = "long: make test-full"]
 fn with_every_sync_made_nothing_is_missing() {
     for (name, story) in [
         ("in the middle of a load", in_the_middle_of_a_load as Story),

@@ -73,12 +73,18 @@ fn run(line: &CommandLine) -> Result<bool, String> {
         languages = names(&line.folder.join("run"))?;
     }
     let patience = Duration::from_secs(line.seconds);
-    let mut all = Vec::new();
-    for language in languages {
-        eprintln!("{language}:");
+    // The runners mostly wait for timeouts, so all of them run at once.
+    let run = |language: String| {
         let told = replay(&line.folder.join("run").join(&language), &scripts, patience)?;
-        all.push((language, told));
-    }
+        Ok((language, told))
+    };
+    let mut all = std::thread::scope(|scope| {
+        let runs: Vec<_> =
+            languages.into_iter().map(|language| scope.spawn(|| run(language))).collect();
+        let ended =
+            runs.into_iter().map(|run| run.join().map_err(|_| "a runner's thread panicked")?);
+        ended.collect::<Result<Vec<_>, String>>()
+    })?;
     for (_, told) in &mut all {
         told.complete(&plays);
     }
@@ -136,7 +142,7 @@ fn replay(runner: &Path, scripts: &Path, patience: Duration) -> Result<Told, Str
     loop {
         match told.recv_timeout(until.saturating_duration_since(Instant::now())) {
             Ok(line) => {
-                eprintln!("  {line}");
+                eprintln!("{}: {line}", runner.file_name().unwrap_or_default().display());
                 result.hear(&line);
                 last = line;
             }
