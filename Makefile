@@ -89,7 +89,7 @@ dist/lib/cmake/distkv/%: bindings/c/cmake/%.in Cargo.toml
 # The tools, at pinned versions; an environment whose Python has gone is made anew.
 .venv/.tools: python/requirements-dev.txt | setup
 	@.venv/bin/python -c '' 2>/dev/null || { rm -rf .venv; "$$(scripts/python.sh)" -m venv .venv; }
-	.venv/bin/python -m pip install --quiet --disable-pip-version-check -r $<
+	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	@touch $@
 
 dist/python/.built: $(WHEEL) .venv/.tools | setup
