@@ -89,8 +89,8 @@ pub(super) fn ready(core: &Core, heirs: &[u64]) -> Vec<u64> {
         return Vec::new();
     }
     let partitions = core.host.replicas().into_iter().map(|replica| replica.group().clone());
-    let running = partitions.chain([core.metadata.group()]).filter(|group| group.health().running);
-    running.map(|group| group.tag().replica.0).filter(|id| heirs.contains(id)).collect()
+    let able = partitions.chain([core.metadata.group()]).filter(|group| group.can_take_over());
+    able.map(|group| group.tag().replica.0).filter(|id| heirs.contains(id)).collect()
 }
 
 /// Runs until it is dropped.

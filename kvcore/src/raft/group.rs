@@ -334,6 +334,12 @@ impl Group {
         answers && matched.index + LAG >= metrics.last_log_index.unwrap_or(0)
     }
 
+    /// Whether leadership can be transferred to this replica. After a restart openraft counts no entry as flushed
+    /// before the first append, and a leader sends no more heartbeats once it transfers: the transfer would never end.
+    pub fn can_take_over(&self) -> bool {
+        self.health().running && self.progress.has_appended()
+    }
+
     /// Asks the leader here to hand over to another voter. Whether it did shows in
     /// [`leader`](Group::leader).
     ///

@@ -77,7 +77,7 @@ impl Inbox {
         });
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        let quiescence = self.quiescence.clone();
+        let (quiescence, progress) = (self.quiescence.clone(), self.progress.clone());
         let mut outcome = ask(&self.raft, |raft| async move { raft.append_entries(request).await });
         // The first poll puts the request into openraft's queue: here and now, hence in order.
         let early = (&mut outcome).now_or_never();
@@ -93,6 +93,7 @@ impl Inbox {
             }
             match outcome {
                 AppendEntriesResponse::Success => {
+                    progress.note_appended();
                     appended.matched = last.as_ref().map(position_to_wire);
                 }
                 AppendEntriesResponse::PartialSuccess(matched) => {

@@ -186,3 +186,21 @@ async fn who_has_followed_a_leader_before_it_was_restarted_votes_for_no_other_at
     assert!(granted(true).await, "that leader itself hands over");
     close(sites).await;
 }
+
+#[tokio::test]
+async fn a_restarted_replica_can_take_over_only_after_an_append() {
+    let mut sites = three().await;
+    propose(&sites, "one").await;
+    all_equal(&sites).await;
+    let target = (leader(&sites).unwrap() + 1) % 3;
+    sites[target].stop().await;
+    // With its links closed, no append reaches it.
+    sites[target].start().await;
+    assert!(!sites[target].group().can_take_over());
+    sites[target].stop().await;
+    sites[target].relink().await;
+    introduce(&sites);
+    sites[target].start().await;
+    eventually("it has had an append", || sites[target].group().can_take_over()).await;
+    close(sites).await;
+}

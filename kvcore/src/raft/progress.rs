@@ -1,6 +1,6 @@
 //! How far the replicas of a group are, as each of them knows.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ pub(super) struct Progress(Arc<Known>);
 #[derive(Default)]
 struct Known {
     election_timeout: Duration,
+    /// Whether this replica has accepted an append since it started.
+    appended: AtomicBool,
     metrics: OnceLock<Metrics>,
     /// No entry before this one is sent any more: the log is to forget them, whoever lacks them.
     first: AtomicU64,
@@ -45,6 +47,14 @@ impl Progress {
     /// How recently a replica must have answered to count as following. It spans several heartbeats.
     pub(super) fn liveness_window(&self) -> Duration {
         self.0.election_timeout.max(Duration::from_secs(2))
+    }
+
+    pub(super) fn note_appended(&self) {
+        self.0.appended.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_appended(&self) -> bool {
+        self.0.appended.load(Ordering::Relaxed)
     }
 
     pub(super) fn of(&self, metrics: Metrics) {

@@ -237,7 +237,8 @@ impl Group {
                 && metrics.current_leader == Some(leader.voted_for);
             let has_all =
                 metrics.last_log_index == Some(last.index) && metrics.last_applied == Some(last);
-            if !follows || !has_all {
+            // A restarted replica needs a real heartbeat first: see `can_take_over`.
+            if !follows || !has_all || !self.progress.has_appended() {
                 return false;
             }
         }
