@@ -79,7 +79,9 @@ impl Client {
                 Err(error) => return all(answers, keys.len(), &error),
             };
             let bytes: usize = values.iter().map(|value| value.value.len()).sum();
-            if held.fetch_add(bytes, Ordering::Relaxed) + bytes > limits::ANSWER_BYTES {
+            // Refused values do not count: those of other partitions may still fit.
+            let add = |held: usize| Some(held + bytes).filter(|sum| *sum <= limits::ANSWER_BYTES);
+            if held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
                 let error = Error::new(Kind::TooLarge, "the values are too much for one answer")
                     .with("limit", limits::ANSWER_BYTES);
                 return all(answers, keys.len(), &error);
