@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use kvcore::api::{Error, Kind, Result};
@@ -42,7 +43,8 @@ impl Part {
         }
         let at = Part::of(path);
         let opened = || {
-            let mut file = File::options().write(true).create(true).truncate(false).open(&at)?;
+            let mut file =
+                File::options().write(true).create(true).truncate(false).mode(0o600).open(&at)?;
             file.set_len(kept)?;
             file.seek(SeekFrom::End(0)).map(|_| file)
         };
@@ -67,11 +69,16 @@ impl Part {
         Ok(self.file.write_all(bytes)?)
     }
 
-    /// Puts it in its place, on the disk.
+    /// Puts it in its place, on the disk. A file that it replaces keeps its mode; a new one is private.
     ///
     /// # Errors
     /// `StorageFull`, `Internal`.
     pub fn finish(mut self) -> Result<()> {
+        if let Ok(replaced) = fs::metadata(&self.path)
+            && replaced.permissions() != self.file.metadata()?.permissions()
+        {
+            self.file.set_permissions(replaced.permissions())?;
+        }
         self.file.sync_all()?;
         fs::rename(&self.at, &self.path)?;
         self.whole = true;

@@ -77,6 +77,12 @@ impl Node {
         if let Err(error) = config.validate() {
             return Op::ready(Err(error));
         }
+        // On the caller's thread: it may change its working directory as soon as this returns.
+        if let Some(dir) = &mut config.data_dir
+            && let Ok(absolute) = std::path::absolute(&*dir)
+        {
+            *dir = absolute;
+        }
         fork::watch();
         if config.data_dir.is_some()
             && let Err(error) = fork::has_engine()

@@ -229,6 +229,10 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         self.shared.engine.failure()
     }
 
+    fn check_in_place(&self) -> Result<()> {
+        self.shared.engine.check_in_place()
+    }
+
     fn reopen(&self) -> Result<()> {
         self.shared.renew(Engine::reopen)
     }

@@ -150,6 +150,14 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// Takes about as long as writing an empty batch.
     fn failure(&self) -> Option<Error>;
 
+    /// Checks that the engine's directory has not been removed, moved or replaced.
+    ///
+    /// # Errors
+    /// `Corruption`. The engine creates no more files then: the path may lead to another store.
+    fn check_in_place(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Opens the engine anew, from what is on disk, after it has [failed](Engine::failure). What was not
     /// flushed is gone. Nobody may be using it: whoever calls meanwhile is answered `Unavailable`. An
     /// engine in memory has nothing to open.

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use super::{Batch, Content, Engine, Family, MemoryEngine, Part, Ranges, Run, Runs, View, packed};
+use crate::types::os::create_private_dir;
 use crate::types::{Error, Kind, Result};
 
 const NAME: &str = "state";
@@ -37,7 +38,7 @@ impl WholeEngine {
     /// `Corruption` for a file that is damaged; `StorageFull`, `Internal`.
     pub fn open(dir: &Path) -> Result<WholeEngine> {
         if !dir.is_dir() {
-            fs::create_dir(dir).and_then(|()| sync(dir.parent().unwrap_or(dir)))?;
+            create_private_dir(dir).and_then(|()| sync(dir.parent().unwrap_or(dir)))?;
         }
         let now = load(dir)?;
         let flushed = Mutex::new(now.view()?);

@@ -12,6 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::types::os::{create_private_dir, private_file};
 use crate::types::{Error, GroupId, Kind, PartitionId, ReplicaId, Result};
 
 /// The folder of the notes.
@@ -80,10 +81,10 @@ impl Damage {
         let Some(dir) = &self.dir else { return Ok(()) };
         let written = || {
             if !dir.is_dir() {
-                fs::create_dir(dir)?;
+                create_private_dir(dir)?;
                 sync(dir.parent().unwrap_or(dir))?;
             }
-            File::create(path(dir, partition, replica))?.sync_all()?;
+            private_file().open(path(dir, partition, replica))?.sync_all()?;
             sync(dir)
         };
         written().map_err(|error| Error::from(error).with("directory", dir.display()))

@@ -55,6 +55,7 @@ pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
             tracing::info!(node = %core.node, "the node is no longer a member of the cluster");
         }
         Departure::Damaged(what) => {
+            handlers.set_failure(&what);
             tracing::error!(node = %core.node, %what, "the node cannot go on with what is on its disk");
             // As long as there are links the others take it for alive.
             core.pool.close().await;
@@ -64,6 +65,9 @@ pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
 
 /// Why a node that is a member no longer cannot be started.
 pub(super) fn refusal(core: &Core) -> Error {
+    if let Some(Err(failure)) = core.departed.borrow().as_ref().map(Departure::outcome) {
+        return failure;
+    }
     let error = Error::new(
         Kind::InvalidArgument,
         "the node was removed from the cluster; with an empty data directory it is a new one",

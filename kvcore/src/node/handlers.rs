@@ -1,7 +1,7 @@
 //! Whatever arrives over the links, and from the client in this process.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -24,13 +24,20 @@ pub(super) struct Handlers {
     core: RwLock<Option<Arc<Core>>>,
     in_flight: Budget,
     serves: watch::Sender<bool>,
+    /// Why the node stopped by itself, for its callers.
+    failure: OnceLock<String>,
 }
 
 impl Handlers {
     /// Handlers of a node that has not started, for requests of so many bytes at once.
     pub(super) fn new(inflight_bytes: usize) -> Handlers {
         let serves = watch::Sender::new(false);
-        Handlers { core: RwLock::default(), in_flight: Budget::new(inflight_bytes), serves }
+        Handlers {
+            core: RwLock::default(),
+            in_flight: Budget::new(inflight_bytes),
+            serves,
+            failure: OnceLock::new(),
+        }
     }
 
     /// From now on requests go to this node.
@@ -43,6 +50,11 @@ impl Handlers {
     pub(super) fn close(&self) {
         *self.core.write() = None;
         self.serves.send_replace(false);
+    }
+
+    /// Adds the cause of a failure to later refusals.
+    pub(super) fn set_failure(&self, cause: &str) {
+        self.failure.get_or_init(|| cause.to_owned());
     }
 
     /// Whether anything is answered, now and as it changes.
@@ -107,7 +119,10 @@ impl Handlers {
 impl Handler for Handlers {
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
         let Some(core) = self.core.read().clone() else {
-            let error = Error::new(Kind::Unavailable, "the node is not serving");
+            let mut error = Error::new(Kind::Unavailable, "the node is not serving");
+            if let Some(cause) = self.failure.get() {
+                error = error.because(Error::new(Kind::Corruption, cause.clone()));
+            }
             return Box::pin(std::future::ready(Err(error)));
         };
         self.dispatch(core, caller, request, timeout)

@@ -1,17 +1,17 @@
 //! Who this node is, in a file: `identity.json` in the data directory.
 
-use std::fs::{self, File};
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::config::ClusterConfig;
+use crate::types::os::replace_file;
 use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
 
 /// The version of the file that is written; a larger one is refused.
 const FORMAT: u32 = 1;
-const NAME: &str = "identity.json";
+pub(super) const NAME: &str = "identity.json";
 
 /// The node's identity, and its place in a cluster once it has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Identity {
             .map_err(|error| Error::internal("identity cannot be encoded").because(error))?;
         bytes.push(b'\n');
         let path = dir.join(NAME);
-        replace(dir, &path, &bytes).map_err(|error| Error::from(error).with("file", path.display()))
+        replace_file(&path, &bytes).map_err(|error| Error::from(error).with("file", path.display()))
     }
 }
 
@@ -109,15 +109,6 @@ fn parse(bytes: &[u8]) -> Result<Identity> {
         _ => return Err(damaged()),
     };
     Ok(Identity { node, place })
-}
-
-fn replace(dir: &Path, path: &PathBuf, bytes: &[u8]) -> std::io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::damage::{self, DAMAGED};
+use super::directory::{Directory, LOG, SNAPSHOTS, STATE, check_collisions};
 use super::identity::Identity;
-use super::storage::{Directory, LOG, SNAPSHOTS, STATE};
 use crate::engine::{Family, RocksEngine, StoppedEngine, View, keys};
 use crate::metadata::{self, Change};
 use crate::partition;
@@ -161,6 +161,13 @@ impl Inspection {
                 self.finding(&lost.with("missing", dir.join(part).display()));
             }
         }
+        if matches!(wal::is_established(&dir.join(LOG)), Ok(false)) {
+            self.finding(
+                &Error::new(Kind::Corruption, "the log has no segment")
+                    .with("empty", dir.join(LOG).display()),
+            );
+        }
+        self.take(check_collisions(dir))?;
         Ok(Some(place.metadata.0))
     }
 

@@ -32,6 +32,7 @@ mod berths;
 mod core;
 mod damage;
 mod departure;
+mod directory;
 mod founding;
 mod front;
 mod handlers;

@@ -7,7 +7,10 @@
 //! stops following as well: [`Level::Out`]. Reads go on in either case. As soon as there is room again
 //! for what is held back and some more, it is held back again, and the node takes writes.
 
+use std::cell::Cell;
 use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +20,10 @@ use rustix::io::Errno;
 use tokio::sync::watch;
 
 use super::core::Core;
+use super::departure::Departure;
 use super::storage::Storage;
 use crate::types::config::StorageConfig;
+use crate::types::os::private_file;
 use crate::types::{Error, Kind, Result};
 
 /// How often the room is looked at. What is agreed on between two looks at a disk that has just filled up
@@ -30,7 +35,7 @@ const CALM: Duration = Duration::from_millis(200);
 /// Room is ample with more than so many bytes: no disk is written to as fast as that.
 const AMPLE: u64 = 4 * 1024 * 1024 * 1024;
 /// The file of what is held back.
-const RESERVE: &str = "reserve";
+pub(super) const RESERVE: &str = "reserve";
 /// What is held back is no more than one in so many bytes of the file system.
 const SHARE: u64 = 16;
 /// Room is low when less is free than one in so many bytes of what is held back.
@@ -95,6 +100,8 @@ pub(super) struct Keeper {
 struct Reserve {
     path: PathBuf,
     wanted: u64,
+    /// Whether allocation has no effect here. Then `wanted` bytes are kept free instead.
+    unallocatable: Cell<bool>,
 }
 
 /// Gives back what is held back for a data directory, if its disk is too full to open what is there.
@@ -153,7 +160,11 @@ impl Keeper {
 impl Reserve {
     fn of(dir: &Path, config: &StorageConfig) -> Result<Reserve> {
         let (_, size) = room(dir)?;
-        Ok(Reserve { path: dir.join(RESERVE), wanted: config.disk_reserve.min(size / SHARE) })
+        Ok(Reserve {
+            path: dir.join(RESERVE),
+            wanted: config.disk_reserve.min(size / SHARE),
+            unallocatable: Cell::default(),
+        })
     }
 
     fn look_before_opening(&self) -> Result<()> {
@@ -175,9 +186,12 @@ impl Reserve {
             return Ok(Level::Low);
         }
         // With some room to spare, so that it does not go to and fro.
-        if free > self.wanted + 2 * low && self.hold_back()? {
+        if free + held > self.wanted.saturating_add(2 * low)
+            && (self.unallocatable.get() || self.hold_back()?)
+        {
             return Ok(Level::Plenty);
         }
+        release(&self.path)?;
         Ok(Level::Low)
     }
 
@@ -191,11 +205,17 @@ impl Reserve {
     /// Allocates the reserve; whether it could be had.
     fn hold_back(&self) -> Result<bool> {
         let at_path = |error: std::io::Error| Error::from(error).with("file", self.path.display());
-        let file = File::create(&self.path).map_err(at_path)?;
+        if self.path.symlink_metadata().is_ok() && !is_reserve(&self.path) {
+            return Ok(true);
+        }
+        let file = private_file().open(&self.path).map_err(at_path)?;
         match fallocate(&file, FallocateFlags::empty(), 0, self.wanted) {
-            Ok(()) => Ok(true),
-            // A file system that cannot hold anything back is still watched.
-            Err(Errno::OPNOTSUPP) => file.set_len(self.wanted).map(|()| true).map_err(at_path),
+            Ok(()) if held(&self.path)? >= self.wanted => Ok(true),
+            // Copy-on-write file systems may report success and leave the file sparse.
+            Ok(()) | Err(Errno::OPNOTSUPP) => {
+                self.unallocatable.set(true);
+                release(&self.path).map(|()| true)
+            }
             Err(error) => {
                 release(&self.path)?;
                 let error = at_path(error.into());
@@ -214,13 +234,28 @@ fn room(dir: &Path) -> Result<(u64, u64)> {
 
 fn held(path: &Path) -> Result<u64> {
     match fs::metadata(path) {
-        Ok(metadata) => Ok(metadata.len()),
+        // A copied or restored file may be sparse.
+        Ok(metadata) => Ok(metadata.len().min(metadata.blocks().saturating_mul(512))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(0),
         Err(error) => Err(Error::from(error).with("file", path.display())),
     }
 }
 
+/// Whether this is a reserve file, a regular file that starts with zeroes, and not a user's file of that name.
+pub(super) fn is_reserve(path: &Path) -> bool {
+    let mut head = Vec::new();
+    path.symlink_metadata().is_ok_and(|found| found.is_file())
+        && File::open(path).is_ok_and(|file| {
+            // An unreadable sector is no evidence of foreign content.
+            drop(file.take(64 * 1024).read_to_end(&mut head));
+            head.iter().all(|byte| *byte == 0)
+        })
+}
+
 fn release(path: &Path) -> Result<()> {
+    if !is_reserve(path) {
+        return Ok(());
+    }
     match fs::remove_file(path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(Error::from(error).with("file", path.display()))
@@ -229,19 +264,25 @@ fn release(path: &Path) -> Result<()> {
     }
 }
 
-/// Runs until it is dropped.
+/// Runs until it is dropped. Stops the node if its directory is no longer in place.
 pub(super) async fn run(core: Arc<Core>, mut keeper: Keeper) {
     if keeper.reserve.is_none() {
         return;
     }
     loop {
         let full = core.storage.log_is_full();
+        let storage = core.storage.clone();
         let looked = tokio::task::spawn_blocking(move || {
+            storage.check_in_place()?;
             keeper.look(full);
-            keeper
+            Ok::<_, Error>(keeper)
         });
         keeper = match looked.await {
-            Ok(keeper) => keeper,
+            Ok(Ok(keeper)) => keeper,
+            Ok(Err(lost)) => {
+                core.departed.send_replace(Some(Departure::Damaged(lost.to_string())));
+                return;
+            }
             // Only the end of the node ends it.
             Err(_) => return,
         };

@@ -5,7 +5,7 @@ use super::*;
 const MIB: u64 = 1 << 20;
 
 fn reserve(dir: &Path, wanted: u64) -> Reserve {
-    Reserve { path: dir.join(RESERVE), wanted }
+    Reserve { path: dir.join(RESERVE), wanted, unallocatable: Cell::default() }
 }
 
 #[test]
@@ -66,4 +66,23 @@ fn a_full_log_is_worse_than_a_full_disk() {
     assert_eq!(space.level(), Level::Low);
     assert_eq!(space.admit(false).unwrap_err().kind(), Kind::StorageFull);
     space.admit(true).unwrap();
+}
+
+#[test]
+fn a_sparse_reserve_is_allocated() {
+    let dir = tempfile::tempdir().unwrap();
+    let reserve = reserve(dir.path(), 4 * MIB);
+    File::create(&reserve.path).unwrap().set_len(4 * MIB).unwrap();
+    assert_eq!(reserve.look().unwrap(), Level::Plenty);
+    assert!(fs::metadata(&reserve.path).unwrap().blocks() * 512 >= 4 * MIB);
+}
+
+#[test]
+fn a_foreign_file_is_neither_extended_nor_released() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join(RESERVE), "mine").unwrap();
+    for wanted in [MIB, u64::MAX / 2] {
+        reserve(dir.path(), wanted).look().unwrap();
+        assert_eq!(fs::read(dir.path().join(RESERVE)).unwrap(), b"mine");
+    }
 }

@@ -14,13 +14,14 @@ use tokio::time::Instant;
 use super::core::Core;
 use super::damage::Damage;
 use super::departure::Departure;
+use super::directory::Directory;
 use super::founding::{Seeker, found};
 use super::front::Front;
 use super::handlers::Handlers;
 use super::host::Host;
 use super::identity::{Identity, Place};
 use super::reads::LongReads;
-use super::storage::{Directory, Storage};
+use super::storage::Storage;
 use super::{
     departure, liveness, mover, quiescence, rebalancer, space, succession, trimmer, upkeep, vitals,
 };

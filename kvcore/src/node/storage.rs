@@ -1,25 +1,19 @@
 //! Where a node keeps its logs and its state: a directory, or memory.
-//!
-//! A directory holds `LOCK` (one process at a time), `identity.json`, `log/`, `state/` and `snapshots/`.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 
+use super::directory::{Directory, LOG, LayoutGuard, SNAPSHOTS, STATE};
 use crate::engine::{Engine, Family, MemoryEngine, Ranges, keys};
 use crate::raft::{LogStore, MemoryLog, Staging, Weight};
 use crate::types::config::StorageConfig;
 use crate::types::{Budget, Error, GroupId, Kind, ReplicaId, Result, Room};
 use crate::wal::{self, Tag, Wal};
 
-pub(super) const LOG: &str = "log";
-pub(super) const STATE: &str = "state";
-pub(super) const SNAPSHOTS: &str = "snapshots";
-const LOCK: &str = "LOCK";
 /// A full log keeps one in so many bytes of a segment free of entries.
 const RESERVED: u64 = 8;
 /// The log keeps its newest entries in memory, up to one in so many bytes of the memory limit.
@@ -30,102 +24,10 @@ const TABLE: usize = 8;
 /// A state that fails again so soon after it was opened anew is looked through.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// A data directory that no other process uses as long as this lives.
-pub(super) struct Directory {
-    path: PathBuf,
-    _lock: File,
-}
-
-impl Directory {
-    /// Makes the directory if need be, and locks it.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if another process uses it or it cannot be made, `StorageFull`.
-    pub(super) fn lock(path: &Path) -> Result<Directory> {
-        let unusable = |error: std::io::Error| {
-            let error = Error::from(error);
-            match error.kind() {
-                Kind::StorageFull => error,
-                _ => Error::new(Kind::InvalidArgument, "the data directory cannot be used")
-                    .because(error),
-            }
-            .with("data_dir", path.display())
-        };
-        make_durable(path).map_err(unusable)?;
-        let lock = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(path.join(LOCK))
-            .map_err(unusable)?;
-        take(&lock, path)?;
-        // What a crash has left there may have its name in memory only, as an identity that was just written.
-        File::open(path).and_then(|dir| dir.sync_all()).map_err(unusable)?;
-        Ok(Directory { path: path.to_owned(), _lock: lock })
-    }
-
-    /// Keeps processes from using the directory while it is looked at, without changing it. One that no
-    /// process has ever used has nothing to hold.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if there is no such directory, or a process uses it.
-    #[cfg(feature = "rocksdb")]
-    pub(super) fn hold(path: &Path) -> Result<Option<Directory>> {
-        if !path.is_dir() {
-            return Err(Error::new(Kind::InvalidArgument, "there is no such data directory")
-                .with("data_dir", path.display()));
-        }
-        match File::open(path.join(LOCK)) {
-            Ok(lock) => {
-                take(&lock, path)?;
-                Ok(Some(Directory { path: path.to_owned(), _lock: lock }))
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::from(error).with("data_dir", path.display())),
-        }
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.path
-    }
-}
-
-/// Makes a directory and those above it, as far as they are not there, and their names durable: a node
-/// whose directory a power failure takes away would begin as another one.
-fn make_durable(path: &Path) -> std::io::Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let above = match path.parent() {
-        Some(above) if !above.as_os_str().is_empty() => above,
-        _ => Path::new("."),
-    };
-    make_durable(above)?;
-    match fs::create_dir(path) {
-        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
-        made => made?,
-    }
-    File::open(above)?.sync_all()
-}
-
-fn take(lock: &File, path: &Path) -> Result<()> {
-    lock.try_lock().map_err(|error| {
-        match error {
-            TryLockError::WouldBlock => {
-                Error::new(Kind::InvalidArgument, "the data directory is in use by another process")
-            }
-            TryLockError::Error(error) => {
-                Error::new(Kind::InvalidArgument, "the data directory cannot be used")
-                    .because(error)
-            }
-        }
-        .with("data_dir", path.display())
-    })
-}
-
 /// The logs and the state of a node.
 pub(super) struct Storage {
     directory: Option<PathBuf>,
+    guard: Option<LayoutGuard>,
     config: StorageConfig,
     logs: RwLock<Logs>,
     engine: Arc<dyn Engine>,
@@ -173,6 +75,7 @@ impl Storage {
         let staging = Staging::open(snapshots, memory_limit, config.snapshot_rate, seed)?;
         Ok(Storage {
             directory: dir.map(Path::to_owned),
+            guard: dir.map(LayoutGuard::new).transpose()?,
             config: config.clone(),
             logs: RwLock::new(logs),
             engine,
@@ -184,6 +87,15 @@ impl Storage {
     /// The data directory, if there is one.
     pub(super) fn directory(&self) -> Option<&Path> {
         self.directory.as_deref()
+    }
+
+    /// Checks that the data directory is still the one that was opened. Blocks.
+    ///
+    /// # Errors
+    /// `Corruption`.
+    pub(super) fn check_in_place(&self) -> Result<()> {
+        // The engine is always asked, so that it stops its compactions.
+        self.guard.as_ref().map_or(Ok(()), LayoutGuard::check).and(self.engine.check_in_place())
     }
 
     /// What the storage may take.
@@ -354,6 +266,7 @@ impl Storage {
         &self,
         mut damaged: impl FnMut(GroupId, ReplicaId, Error) -> Result<()>,
     ) -> Result<()> {
+        self.check_in_place()?;
         self.staging.check_at_rest()?;
         // A sector that cannot be read makes it fail again as soon as it is merged.
         let again = self.reopened.lock().is_some_and(|when| when.elapsed() < AGAIN);
@@ -483,6 +396,8 @@ fn open_state(dir: &Path, _: &StorageConfig) -> Result<Arc<dyn Engine>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use bytes::Bytes;
 
     use super::*;

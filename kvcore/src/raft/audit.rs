@@ -115,6 +115,9 @@ pub fn interrupted(dir: &Path) -> Result<Vec<Result<Interrupted>>> {
     }
     for entry in std::fs::read_dir(dir)? {
         let folder = entry?.path();
+        if !super::folder::is_snapshot(&folder) {
+            continue;
+        }
         match Mark::read(&folder) {
             Ok(None) => {}
             Ok(Some(mark)) => found.push(check(folder, &mark)),

@@ -11,6 +11,19 @@ pub(super) fn sync_dir(dir: &Path) -> std::io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
+/// Whether this is a directory with the name of an incoming or outgoing snapshot. Any other is left alone.
+pub(super) fn is_snapshot(path: &Path) -> bool {
+    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let ours = match name.split('-').collect::<Vec<_>>()[..] {
+        ["in", group, replica] => [group, replica]
+            .iter()
+            .all(|part| part.parse::<u64>().is_ok_and(|number| number.to_string() == *part)),
+        ["out", transfer] => transfer.len() == 16 && u64::from_str_radix(transfer, 16).is_ok(),
+        _ => false,
+    };
+    ours && path.is_dir()
+}
+
 /// Removes a folder if it is there.
 pub(super) fn remove(dir: &Path) -> std::io::Result<()> {
     match fs::remove_dir_all(dir) {

@@ -34,6 +34,7 @@ use super::mark::Mark;
 use super::pace::Pace;
 use crate::engine::Run;
 use crate::rpc::message;
+use crate::types::os::create_private_dir;
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::Tag;
 
@@ -167,7 +168,8 @@ impl Staging {
         let transfer = self.0.next.fetch_add(1, Ordering::Relaxed);
         let dir = self.0.dir.as_ref().map(|dir| dir.join(format!("out-{transfer:016x}")));
         if let Some(dir) = &dir {
-            fs::create_dir(dir).map_err(|error| Error::from(error).with("dir", dir.display()))?;
+            create_private_dir(dir)
+                .map_err(|error| Error::from(error).with("dir", dir.display()))?;
         }
         let (staging, dir) = (self.clone(), dir.map(Folder::new));
         Ok(Outgoing { staging, group, transfer, dir, _permit: permit })
@@ -233,7 +235,7 @@ impl Staging {
                     .with("group", tag.group));
             }
             folder::remove(dir)
-                .and_then(|()| fs::create_dir(dir))
+                .and_then(|()| create_private_dir(dir))
                 .map_err(|error| Error::from(error).with("directory", dir.display()))?;
         }
         Ok(Arrival::new(transfer, dir.map(Folder::new), self.0.memory_bytes, place))
@@ -355,14 +357,14 @@ pub(super) async fn blocking<T: Send + 'static>(
 /// Makes the directory, durably, and removes what a crash left in it unmarked.
 fn prepare(dir: &Path) -> std::io::Result<()> {
     if !dir.is_dir() {
-        fs::create_dir(dir)?;
+        create_private_dir(dir)?;
         if let Some(parent) = dir.parent() {
             sync_dir(parent)?;
         }
     }
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.is_dir() && !path.join(Mark::NAME).exists() {
+        if folder::is_snapshot(&path) && !path.join(Mark::NAME).exists() {
             fs::remove_dir_all(&path)?;
         }
     }

@@ -4,7 +4,7 @@
 //! [`consistency`]), what can go wrong ([`error`]), how much of anything there may be ([`limits`], [`budget`]), what time and
 //! chance look like ([`clock`]), how threads wait for each other ([`condvar`]) and what a user may configure ([`config`]).
 //!
-//! Nothing here does I/O, reads a clock or knows a runtime: the floor is plain data, so that every
+//! Apart from `os`, nothing here does I/O, reads a clock or knows a runtime: the floor is plain data, so that every
 //! other floor can be tested with values made by hand.
 
 pub mod budget;
@@ -16,6 +16,7 @@ pub mod consistency;
 pub mod error;
 pub mod ids;
 pub mod limits;
+pub(crate) mod os;
 mod planted;
 pub mod token;
 

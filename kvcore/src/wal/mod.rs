@@ -51,6 +51,7 @@ mod keeper;
 mod ledger;
 mod log;
 mod options;
+mod pinned_disk;
 mod queue;
 mod read;
 mod record;
@@ -74,7 +75,7 @@ use parking_lot::Mutex;
 use crate::types::{Error, Kind, Result};
 
 use batch::Op;
-use disk::{Disk, RealDisk};
+use disk::Disk;
 use group::{Contents, Effect, Group};
 use keeper::{Keeper, Signals};
 use ledger::Ledger;
@@ -156,7 +157,9 @@ impl Wal {
     /// missing; `Unsupported` when a newer version wrote it; `InvalidArgument` for options that make
     /// no sense; `StorageFull` or `Internal` when the file system fails.
     pub fn open(dir: &Path, options: Options) -> Result<Wal> {
-        Wal::open_on(Arc::new(RealDisk), dir, options)
+        let disk = pinned_disk::PinnedDisk::new(dir)
+            .map_err(|error| Error::from(error).with("directory", dir.display()))?;
+        Wal::open_on(Arc::new(disk), dir, options)
     }
 
     /// Opens the log on another file system.

@@ -174,6 +174,10 @@ impl Engine for DiskEngine {
         }
     }
 
+    fn check_in_place(&self) -> Result<()> {
+        self.engine().map_or(Ok(()), |engine| engine.check_in_place())
+    }
+
     fn reopen(&self) -> Result<()> {
         drop(self.take()?);
         self.open_again()

@@ -48,6 +48,7 @@ use self::backlog::Backlog;
 use self::error::Failure;
 use self::view::RocksView;
 use super::{Batch, Engine, Family, Operation, Part, Ranges, Run, Runs, View};
+use crate::types::os::{PinnedPath, create_private_dir};
 use crate::types::{Error, Kind, Result};
 
 /// The column families are made when the database is opened and never change, which is all that
@@ -58,6 +59,7 @@ type Database = DBWithThreadMode<SingleThreaded>;
 /// Dropping it flushes, and waits for that.
 pub struct RocksEngine {
     database: Arc<Database>,
+    directory: PinnedPath,
     writes: WriteOptions,
     failure: Failure,
     backlog: Backlog,
@@ -86,6 +88,7 @@ impl RocksEngine {
         writes.set_no_slowdown(true);
         Ok(RocksEngine {
             database: Arc::new(database),
+            directory: PinnedPath::open(dir)?,
             writes,
             failure: Failure::default(),
             backlog: Backlog::new(),
@@ -130,7 +133,7 @@ impl RocksEngine {
 /// what the others are: RocksDB would take it for a new one, and delete them.
 fn prepare(dir: &Path) -> Result<()> {
     if !dir.try_exists()? {
-        std::fs::create_dir(dir)?;
+        create_private_dir(dir)?;
         if let Some(parent) = dir.parent() {
             let here = Path::new(".");
             let parent = if parent.as_os_str().is_empty() { here } else { parent };
@@ -201,6 +204,7 @@ impl Engine for RocksEngine {
         operations: &mut dyn Iterator<Item = Operation<'a>>,
         bytes: usize,
     ) -> Result<()> {
+        self.directory.check()?;
         self.backlog.admit(self, bytes)?;
         let data = handle(&self.database, Family::Data)?;
         let meta = handle(&self.database, Family::Meta)?;
@@ -226,11 +230,21 @@ impl Engine for RocksEngine {
         self.probe().err().and_then(|_| self.failure.get())
     }
 
+    fn check_in_place(&self) -> Result<()> {
+        let current = self.database.path().join("CURRENT");
+        let checked = match current.try_exists() {
+            Ok(false) => Err(PinnedPath::lost(&current)),
+            _ => self.directory.check(),
+        };
+        checked.inspect_err(|_| self.database.cancel_all_background_work(false))
+    }
+
     fn view(&self) -> Result<Arc<dyn View>> {
         Ok(Arc::new(RocksView::new(Arc::clone(&self.database))))
     }
 
     fn flush(&self) -> Result<()> {
+        self.check_in_place()?;
         let data = handle(&self.database, Family::Data)?;
         let meta = handle(&self.database, Family::Meta)?;
         // RocksDB would wait where a table more would slow writers down. It looks a moment later than
@@ -255,6 +269,7 @@ impl Engine for RocksEngine {
         last: &Batch,
         sound: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
+        self.check_in_place()?;
         import::import(self, ranges, runs, last, sound)
     }
 

@@ -13,6 +13,7 @@ mod commands;
 mod counters;
 mod cut_off;
 mod damage;
+mod data_directory;
 mod dead;
 mod elastic;
 mod failing_disk;

@@ -20,6 +20,17 @@ unsafe extern "C" fn mkdir(name: *const c_char, mode: mode_t) -> c_int {
     }
 }
 
+/// Simulated paths are absolute and have no symbolic links.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn realpath(name: *const c_char, resolved: *mut c_char) -> *mut c_char {
+    match unsafe { path(-1, name) } {
+        Some(_) if resolved.is_null() => unsafe { libc::strdup(name) },
+        _ => unsafe {
+            real!("realpath": fn(*const c_char, *mut c_char) -> *mut c_char)(name, resolved)
+        },
+    }
+}
+
 #[unsafe(no_mangle)]
 unsafe extern "C" fn unlinkat(folder: c_int, name: *const c_char, flags: c_int) -> c_int {
     match unsafe { path(folder, name) } {
@@ -79,6 +90,7 @@ unsafe extern "C" fn statx(
             facts.write_bytes(0, 1);
             (*facts).stx_mask = libc::STATX_BASIC_STATS;
             (*facts).stx_size = known.size;
+            (*facts).stx_ino = node;
             (*facts).stx_blocks = known.size.div_ceil(512);
             (*facts).stx_mode = if known.folder { 0o040_755 } else { 0o100_644 };
         }

@@ -1,0 +1,136 @@
+//! A node changes only its own files, and stops when they are taken away.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use cluster::{Seat, Stage, distkv};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+fn write(dir: &Path, name: &str) {
+    let path = dir.join(name);
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(path, "mine").unwrap();
+}
+
+/// Everything below a directory, with its modification time.
+fn listing(dir: &Path) -> BTreeMap<PathBuf, SystemTime> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        let name = PathBuf::from(entry.file_name());
+        if entry.path().is_dir() {
+            all.extend(
+                listing(&entry.path()).into_iter().map(|(below, time)| (name.join(below), time)),
+            );
+        }
+        all.insert(name, entry.metadata().unwrap().modified().unwrap());
+    }
+    all
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
+}
+
+/// A running node whose key `who` holds its label.
+fn store(stage: &Stage, label: &str) -> Seat {
+    let mut node = stage.seat(label).with(&["--partitions=1", "--disk-reserve=1MiB"]);
+    node.start();
+    distkv(&["put", "who", label, "--endpoints", &node.address]).ok();
+    node
+}
+
+#[test]
+fn a_name_collision_is_refused_before_anything_changes() {
+    let stage = Stage::new();
+    let names = [
+        "snapshots/2025/a.csv",
+        "reserve",
+        "log/app.log",
+        "state/LOG",
+        "state.damaged/a",
+        "state.salvaged/a",
+        "damaged/a",
+        "identity.new",
+        "LOCK",
+    ];
+    for (nth, name) in names.into_iter().enumerate() {
+        let mut node = stage.seat(&format!("node-{nth}"));
+        write(&node.data_dir, name);
+        let before = listing(&node.data_dir);
+        node.refuse().assert_refused(
+            "InvalidArgument",
+            &["did not create", name.split('/').next().unwrap()],
+        );
+        assert_eq!(listing(&node.data_dir), before);
+    }
+}
+
+#[test]
+fn unrelated_files_survive() {
+    let stage = Stage::new();
+    let mut node = stage.seat("node");
+    let early = ["notes.txt", "lost+found/1", "log/lost+found/1"];
+    let late = ["snapshots/2025/a.csv", "snapshots/a.png", "log/app.log"];
+    for names in [early, late] {
+        names.iter().for_each(|name| write(&node.data_dir, name));
+        node.start();
+        node.ask_to_end("TERM");
+    }
+    for name in early.iter().chain(&late) {
+        assert_eq!(fs::read(node.data_dir.join(name)).unwrap(), b"mine");
+    }
+    distkv(&["verify", node.data_dir.to_str().unwrap()]).ok();
+}
+
+#[test]
+fn a_node_stops_when_its_files_are_removed() {
+    let stage = Stage::new();
+    for part in ["", "log", "state"] {
+        let mut node = store(&stage, &format!("without-{part}"));
+        node.pause();
+        fs::remove_dir_all(node.data_dir.join(part)).unwrap();
+        node.wake();
+        let exit = node.wait_exit(TIMEOUT);
+        assert!(
+            !exit.status.success() && exit.error().contains("removed, moved or replaced"),
+            "{exit:?}"
+        );
+    }
+}
+
+#[test]
+fn replacing_the_directory_harms_neither_store() {
+    let stage = Stage::new();
+    let (mut node, mut other) = (store(&stage, "node"), store(&stage, "other"));
+    other.ask_to_end("TERM");
+    let before = listing(&other.data_dir);
+    let moved = stage.path().join("moved");
+    fs::rename(&node.data_dir, &moved).unwrap();
+    fs::rename(&other.data_dir, &node.data_dir).unwrap();
+    assert!(!node.wait_exit(TIMEOUT).status.success());
+    assert_eq!(listing(&node.data_dir), before);
+    node.data_dir = moved;
+    node.start();
+    assert_eq!(distkv(&["get", "who", "--endpoints", &node.address]).ok(), "node\n");
+}
+
+#[test]
+fn new_files_are_private_and_replaced_files_keep_their_mode() {
+    let stage = Stage::new();
+    let node = store(&stage, "node");
+    assert_eq!(mode(&node.data_dir), 0o700);
+    for entry in fs::read_dir(&node.data_dir).unwrap().map(Result::unwrap) {
+        assert_eq!(mode(&entry.path()) & 0o077, 0, "{entry:?}");
+    }
+    let file = stage.path().join("dump");
+    let dump = || distkv(&["dump", file.to_str().unwrap(), "--endpoints", &node.address]).ok();
+    dump();
+    assert_eq!(mode(&file), 0o600);
+    fs::set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
+    dump();
+    assert_eq!(mode(&file), 0o640);
+}
