@@ -46,6 +46,9 @@ pub struct Settings {
     /// Virtual nodes of a node of weight 1; fixed at the founding [default: 64]
     #[arg(long)]
     pub vnodes: Option<u32>,
+    /// Feature level of a new cluster; a lower one lets older versions join [default: the highest supported]
+    #[arg(long, value_name = "LEVEL")]
+    pub feature_level: Option<u8>,
     /// The failure zone (rack, data centre) of this node [default: none]
     #[arg(long)]
     pub zone: Option<String>,
@@ -120,6 +123,7 @@ impl Settings {
             partitions: self.partitions.or(file.partitions),
             replication_factor: self.replication_factor.or(file.replication_factor),
             vnodes: self.vnodes.or(file.vnodes),
+            feature_level: self.feature_level.or(file.feature_level),
             zone: self.zone.or(file.zone),
             weight: self.weight.or(file.weight),
             start_timeout: self.start_timeout.or(file.start_timeout),
@@ -164,6 +168,7 @@ impl Settings {
                 replication_factor: self.replication_factor,
                 vnodes: self.vnodes,
             },
+            feature_level: self.feature_level,
             zone: self.zone,
             weight: self.weight.unwrap_or(default.weight),
             start_timeout: self.start_timeout.map_or(default.start_timeout, Duration::from),

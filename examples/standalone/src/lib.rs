@@ -44,6 +44,7 @@ mod status;
 mod target;
 mod transfer;
 mod tune;
+mod upgrade;
 mod verbs;
 
 use std::ffi::OsString;
@@ -108,6 +109,9 @@ enum Command {
     Pause(tune::Pause),
     /// Let moves begin again.
     Resume(tune::Resume),
+    /// Show or raise the feature level, after upgrading the nodes.
+    #[command(subcommand)]
+    Upgrade(upgrade::Upgrade),
     /// Check the data directory of a node that does not run; exit 1 on damage.
     #[cfg(feature = "rocksdb")]
     Verify(offline::Verify),
@@ -151,6 +155,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Tune(tune) => tune.run(),
         Command::Pause(pause) => pause.run(),
         Command::Resume(resume) => resume.run(),
+        Command::Upgrade(upgrade) => upgrade.run(),
         #[cfg(feature = "rocksdb")]
         Command::Verify(verify) => verify.run(),
         #[cfg(feature = "rocksdb")]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::client::Client;
 use super::op::Op;
 use super::options::CallOptions;
-use crate::node::{self, MemberStatus, Newcomer, Plan, Report, RingStatus, Status};
+use crate::node::{self, MemberStatus, Newcomer, Plan, Report, RingStatus, Status, UpgradeStatus};
 use crate::rpc::message::{self, manage, reply, request};
 use crate::types::config::{Retune, Tuning, weight_milli};
 use crate::types::{Error, Kind, NodeId, PartitionId, Result};
@@ -118,6 +118,36 @@ impl Client {
                 reply::Body::Managed(managed) => node::parse(&managed.tuning),
                 _ => Err(unexpected()),
             }
+        })
+    }
+
+    /// The cluster's feature level, and the levels that its members support.
+    ///
+    /// # Errors
+    /// As [`ring`](Client::ring).
+    pub fn upgrade_status(&self, options: CallOptions) -> Op<UpgradeStatus> {
+        self.upgrade(false, &options, |status| status)
+    }
+
+    /// Raises the feature level to the highest that the nodes support. Older versions can then neither join nor open
+    /// the data. Calling it again changes nothing.
+    ///
+    /// # Errors
+    /// `InvalidArgument` while a member runs an older version, `Unavailable` while one is down; as [`ring`](Client::ring).
+    pub fn finalize_upgrade(&self, options: CallOptions) -> Op<()> {
+        self.upgrade(true, &options, drop)
+    }
+
+    fn upgrade<T: Send + 'static>(
+        &self,
+        finalize: bool,
+        options: &CallOptions,
+        choose: fn(UpgradeStatus) -> T,
+    ) -> Op<T> {
+        let timeout = self.timeout(options);
+        self.start(move |client| async move {
+            let answer = client.ask_upgraded(message::Upgrade { finalize }.into(), timeout).await?;
+            node::parse(&message::Upgraded::try_from(answer)?.json).map(choose)
         })
     }
 

@@ -36,8 +36,8 @@ pub use update::{Step, Update};
 #[cfg(feature = "rocksdb")]
 pub use crate::node::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
 pub use crate::node::{
-    MemberStatus, MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus,
-    Status,
+    MemberLevel, MemberStatus, MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove,
+    RingStatus, Status, UpgradeStatus,
 };
 pub use crate::types::config::{Founding, NodeConfig, Retune, StorageConfig, Timers, Tuning};
 pub use crate::types::limits;

@@ -88,6 +88,11 @@ impl Router {
         Token::of(key).partition(self.partitions())
     }
 
+    /// Every member.
+    pub(super) fn members(&self) -> Vec<Peer> {
+        self.0.picture.read().members.keys().map(|node| self.0.pool.node(*node)).collect()
+    }
+
     /// The peer to ask about a partition: its leader if it is known, else anybody.
     pub(super) fn leader(&self, partition: PartitionId) -> Peer {
         let leader = {
@@ -189,10 +194,7 @@ impl Router {
 
     /// Asks everybody for routes at once, and takes the first answer.
     async fn look(&self, timeout: Duration) -> Result<()> {
-        let mut peers: Vec<Peer> = {
-            let picture = self.0.picture.read();
-            picture.members.keys().map(|node| self.0.pool.node(*node)).collect()
-        };
+        let mut peers = self.members();
         peers.extend(self.0.endpoints.iter().map(|endpoint| self.0.pool.address_peer(endpoint)));
         let mut answers: FuturesUnordered<_> = peers
             .into_iter()

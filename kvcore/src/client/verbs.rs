@@ -211,6 +211,36 @@ impl Client {
         asked.await
     }
 
+    /// As [`ask`](Client::ask), for a request that older versions do not know: tries other nodes after such a one.
+    ///
+    /// # Errors
+    /// As [`ask`](Client::ask); `Unsupported` if no node that answers knows it.
+    pub async fn ask_upgraded(
+        &self,
+        question: request::Body,
+        timeout: Duration,
+    ) -> Result<reply::Body> {
+        let deadline = Instant::now() + timeout.min(retry::LONGEST);
+        let first = self.ask(question.clone(), timeout).await;
+        let unknown = |answer: &Result<_>| {
+            answer.as_ref().is_err_and(|error| error.kind() == Kind::Unsupported)
+        };
+        let (true, Way::Routed(router)) = (unknown(&first), &self.way) else { return first };
+        for peer in router.members() {
+            let left = || deadline.saturating_duration_since(Instant::now());
+            if peer.connect(left() / 4).await.is_ok() {
+                let answer = peer.call(question.clone(), left()).await;
+                if !unknown(&answer) {
+                    return answer;
+                }
+            }
+        }
+        Err(Error::new(
+            Kind::Unsupported,
+            "all nodes run a version without this command; upgrade one first",
+        ))
+    }
+
     /// How many partitions there are.
     ///
     /// # Errors

@@ -4,16 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::change::{Change, coded};
+use super::change::Change;
 use super::state::State;
 use super::watch::Publisher;
 use crate::engine::{Batch, Engine, Family, View, keys};
 use crate::raft::{Apply, Reply};
-use crate::types::{Error, GroupId, Result};
+use crate::types::{GroupId, Result};
 use crate::wal::Position;
-
-// No move was bound in the oldest format: an empty map at the end.
-coded!(State lacking 0);
 
 /// The map as it is stored.
 ///

@@ -5,9 +5,10 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::state::{Member, Move};
+use super::state::{Member, Move, State};
 use crate::placement::Replica;
 use crate::types::config::{ClusterConfig, Retune};
+use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Epoch, Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
 /// A member-to-be.
@@ -142,6 +143,33 @@ pub enum Change {
         /// Since when the move was bound that this is said of.
         bound: Epoch,
     },
+    /// `Found`, for a cluster that starts above level 0.
+    FoundAt {
+        /// The cluster's new id.
+        cluster: ClusterId,
+        /// Its fixed settings.
+        config: ClusterConfig,
+        /// Its first member.
+        founder: NewMember,
+        /// Its feature level.
+        level: FeatureLevel,
+    },
+    /// `Join`, for a cluster above level 0.
+    JoinAt {
+        /// The node.
+        member: NewMember,
+        /// As in `Join`.
+        replaces: Option<NodeId>,
+        /// The level that the node was found to support. Refused if the cluster's is higher by now.
+        level: FeatureLevel,
+    },
+    /// Raises the feature level. Refused if there is a member that is not listed.
+    Raise {
+        /// The new level.
+        level: FeatureLevel,
+        /// The members that have locked older versions out of their data directories.
+        members: Vec<NodeId>,
+    },
 }
 
 /// What a change came to.
@@ -178,22 +206,23 @@ impl Decision {
     }
 }
 
-/// The first byte of what is written here; a larger one is of a newer version.
-pub(super) const FORMAT: u8 = 3;
+/// The first byte of what is written here.
+const FORMAT: u8 = 3;
 /// The oldest that is read: it lacks the last variants of a change, and the last field of a map.
 const OLDEST: u8 = 2;
 
+/// The first byte of a state above level 0. The level follows, then the state.
+const WITH_LEVEL: u8 = 4;
+
 macro_rules! coded {
-    ($($name:ident $(lacking $rest:literal)?),*) => {$(
+    ($($name:ident),*) => {$(
         impl $name {
             /// As bytes, for a log or another node.
             ///
             /// # Errors
             /// `Internal` if it cannot be encoded.
             pub fn encode(&self) -> Result<Bytes> {
-                postcard::to_extend(self, vec![$crate::metadata::change::FORMAT])
-                    .map(Bytes::from)
-                    .map_err(|error| Error::internal("metadata cannot be encoded").because(error))
+                encode(self, vec![FORMAT])
             }
 
             /// From bytes.
@@ -201,16 +230,48 @@ macro_rules! coded {
             /// # Errors
             /// `Corruption` if they do not parse, `Unsupported` if they are of a newer version.
             pub fn decode(bytes: &[u8]) -> Result<$name> {
-                $crate::metadata::change::parse(bytes, &[$($rest)?])
+                parse(bytes, &[])
             }
         }
     )*};
 }
 
-pub(super) use coded;
+impl State {
+    /// As bytes, in the format of its feature level.
+    ///
+    /// # Errors
+    /// `Internal` if it cannot be encoded.
+    pub fn encode(&self) -> Result<Bytes> {
+        encode(
+            self,
+            if self.level == 0 { vec![FORMAT] } else { vec![WITH_LEVEL, self.level, FORMAT] },
+        )
+    }
+
+    /// From bytes.
+    ///
+    /// # Errors
+    /// `Corruption` if they do not parse, `Unsupported` if they are of a newer version.
+    pub fn decode(bytes: &[u8]) -> Result<State> {
+        let (level, bytes) = match bytes {
+            [WITH_LEVEL, level, rest @ ..] => (level::known((*level).into())?, rest),
+            _ => (0, bytes),
+        };
+        // The oldest format has no bound moves: an empty map at the end.
+        let mut state: State = parse(bytes, &[0])?;
+        state.level = level;
+        Ok(state)
+    }
+}
+
+fn encode(value: &impl Serialize, header: Vec<u8>) -> Result<Bytes> {
+    postcard::to_extend(value, header)
+        .map(Bytes::from)
+        .map_err(|error| Error::internal("metadata cannot be encoded").because(error))
+}
 
 /// Reads what `encode` wrote; if it is of the oldest format, with `rest` behind it, which that lacks.
-pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8], rest: &[u8]) -> Result<T> {
+fn parse<T: DeserializeOwned>(bytes: &[u8], rest: &[u8]) -> Result<T> {
     let parsed = match bytes.split_first() {
         Some((&FORMAT, bytes)) => postcard::from_bytes(bytes),
         Some((&OLDEST, bytes)) => postcard::from_bytes(&[bytes, rest].concat()),

@@ -2,10 +2,19 @@
 
 use super::change::{Decision, NewMember};
 use super::state::{State, refused};
+use crate::types::level::FeatureLevel;
 use crate::types::{Kind, NodeId};
 
 impl State {
-    pub(super) fn join(&mut self, member: NewMember, replaces: Option<NodeId>) -> Decision {
+    pub(super) fn join(
+        &mut self,
+        member: NewMember,
+        replaces: Option<NodeId>,
+        level: FeatureLevel,
+    ) -> Decision {
+        if level < self.level {
+            return refused(Kind::Unavailable, "the feature level was raised during the join");
+        }
         if !self.founded() {
             return refused(Kind::Unavailable, "the cluster has not been founded yet");
         }
@@ -35,6 +44,17 @@ impl State {
         self.members.insert(member.node, member.into_member(metadata));
         self.advance();
         Decision::Joined { metadata }
+    }
+
+    pub(super) fn raise(&mut self, level: FeatureLevel, prepared: &[NodeId]) -> Decision {
+        if level > self.level {
+            if !self.members.keys().all(|node| prepared.contains(node)) {
+                return refused(Kind::Unavailable, "a node joined during finalization");
+            }
+            self.level = level;
+            self.advance();
+        }
+        Decision::Done
     }
 
     pub(super) fn readdress(&mut self, node: NodeId, address: String) -> Decision {

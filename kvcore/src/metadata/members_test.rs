@@ -122,3 +122,20 @@ fn what_may_be_tuned_is_checked() {
     let bad = Retune { moves_per_node: Some(0), ..Retune::default() };
     assert!(is_refused(state.change(tune(bad)), Kind::InvalidArgument));
 }
+
+#[test]
+fn a_raise_and_a_concurrent_join_exclude_each_other() {
+    let mut state = State::default();
+    state.change(Change::Found {
+        cluster: crate::types::ClusterId(1),
+        config: Default::default(),
+        founder: member(1),
+    });
+    state.change(Change::Join { member: member(2), replaces: None });
+    state.change(Change::Raise { level: 1, members: vec![NodeId(1)] });
+    assert_eq!((state.level, state.encode().unwrap()[0]), (0, 3));
+    state.change(Change::Raise { level: 1, members: vec![NodeId(1), NodeId(2)] });
+    state.change(Change::Join { member: member(3), replaces: None });
+    assert_eq!((state.level, state.members.len()), (1, 2));
+    assert_eq!(State::decode(&state.encode().unwrap()).unwrap(), state);
+}

@@ -8,6 +8,7 @@ use super::change::{Change, Decision, NewMember};
 use super::replica::Metadata;
 use crate::placement::{Assignment, Replica, Table, Weighted};
 use crate::types::config::{ClusterConfig, Retune, Tuning};
+use crate::types::level::FeatureLevel;
 use crate::types::{ClusterId, Epoch, Kind, NodeId, PartitionId, ReplicaId};
 
 /// One member of the cluster.
@@ -77,6 +78,9 @@ pub struct State {
     /// The moves that their partitions' groups may have followed, and since which epoch. Whether one has, only the
     /// group knows; so until it says so, such a move is neither made nor given up, and both count.
     pub bound: BTreeMap<PartitionId, Epoch>,
+    /// The feature level. Stored in front of the rest, so that level 0 keeps its format.
+    #[serde(skip)]
+    pub level: FeatureLevel,
 }
 
 impl State {
@@ -160,8 +164,13 @@ impl State {
     /// Makes one change, or says why not.
     pub(super) fn change(&mut self, change: Change) -> Decision {
         match change {
-            Change::Found { cluster, config, founder } => self.found(cluster, config, founder),
-            Change::Join { member, replaces } => self.join(member, replaces),
+            Change::Found { cluster, config, founder } => self.found(cluster, config, founder, 0),
+            Change::FoundAt { cluster, config, founder, level } => {
+                self.found(cluster, config, founder, level)
+            }
+            Change::Join { member, replaces } => self.join(member, replaces, 0),
+            Change::JoinAt { member, replaces, level } => self.join(member, replaces, level),
+            Change::Raise { level, members } => self.raise(level, &members),
             Change::Readdress { node, address } => self.readdress(node, address),
             Change::BeginMove { partition, add, remove } => self.begin(partition, add, remove),
             Change::CommitMove { partition, step } => self.commit(partition, step),
@@ -180,7 +189,13 @@ impl State {
         }
     }
 
-    fn found(&mut self, cluster: ClusterId, config: ClusterConfig, founder: NewMember) -> Decision {
+    fn found(
+        &mut self,
+        cluster: ClusterId,
+        config: ClusterConfig,
+        founder: NewMember,
+        level: FeatureLevel,
+    ) -> Decision {
         if self.founded() {
             return match self.cluster == cluster {
                 true => Decision::Done,
@@ -192,6 +207,7 @@ impl State {
         }
         let node = founder.node;
         self.cluster = cluster;
+        self.level = level;
         self.table = Table::empty(config.partitions);
         self.config = config;
         // The founder's metadata replica is the first of all: it exists before there is anybody who

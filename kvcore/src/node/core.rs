@@ -101,6 +101,17 @@ impl Core {
         roomy
     }
 
+    /// Sends a ping to every other member, and returns the answers that came in time.
+    pub(super) async fn survey(&self, ping: message::Ping) -> BTreeMap<NodeId, message::Pong> {
+        let (state, timeout) =
+            (self.state(), self.config.timers.for_network(Duration::from_secs(1)));
+        let asked = state.members.keys().filter(|node| **node != self.node).map(|&node| {
+            let answer = self.pool.node(node).call(ping.clone().into(), timeout);
+            async move { Some((node, answer.await.ok()?.try_into().ok()?)) }
+        });
+        futures::future::join_all(asked).await.into_iter().flatten().collect()
+    }
+
     /// Bytes a second that this node sends of replicas.
     pub(super) fn move_rate(&self) -> u64 {
         let own = self.config.storage.snapshot_rate;

@@ -14,6 +14,7 @@ use crate::metadata::{Change, Metadata, NewMember};
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Pool, convert};
 use crate::types::config::{ClusterConfig, NodeConfig};
+use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
 
 /// How long one address may take to answer.
@@ -47,6 +48,7 @@ impl Seeker<'_> {
             return Ok(Place {
                 cluster: ClusterId(self.seam.next_u128().max(1)),
                 metadata: Metadata::FOUNDER,
+                level: config.feature_level.unwrap_or(level::SUPPORTED),
                 founding: Some(config.founding.found(config.data_dir.is_some())?),
             });
         }
@@ -136,6 +138,7 @@ impl Seeker<'_> {
             partitions: config.founding.partitions.map(u32::from),
             replication_factor: config.founding.replication_factor.map(u32::from),
             vnodes: config.founding.vnodes,
+            supported_level: level::SUPPORTED.into(),
         };
         let reply::Body::Joined(joined) = peer.call(request::Body::Join(join), JOIN).await? else {
             return Err(Error::internal("joining was answered with something else"));
@@ -147,6 +150,7 @@ impl Seeker<'_> {
             cluster: convert::required(convert::cluster_id(&joined.cluster)?, "cluster")?,
             metadata: ReplicaId(joined.metadata_replica),
             founding: None,
+            level: level::known(joined.level)?,
         })
     }
 }
@@ -160,21 +164,21 @@ fn lasting(kind: Kind) -> bool {
 ///
 /// # Errors
 /// What its group refuses it with; `Unavailable` if that elects nobody in time.
-pub(super) async fn found(core: &Core, config: ClusterConfig) -> Result<()> {
+pub(super) async fn found(core: &Core, config: ClusterConfig, level: FeatureLevel) -> Result<()> {
     core.metadata.found(core.node).await?;
     if core.state().founded() {
         return Ok(());
     }
     let deadline = Instant::now() + FOUND;
-    let change = Change::Found {
-        cluster: core.cluster,
-        config,
-        founder: NewMember {
-            node: core.node,
-            address: core.address.clone(),
-            zone: core.config.zone.clone(),
-            weight_milli: core.config.weight_milli()?,
-        },
+    let founder = NewMember {
+        node: core.node,
+        address: core.address.clone(),
+        zone: core.config.zone.clone(),
+        weight_milli: core.config.weight_milli()?,
+    };
+    let change = match level {
+        0 => Change::Found { cluster: core.cluster, config, founder },
+        _ => Change::FoundAt { cluster: core.cluster, config, founder, level },
     };
     while !core.state().founded() {
         match core.decide(&change, FOUND).await {

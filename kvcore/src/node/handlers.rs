@@ -8,12 +8,13 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::core::Core;
-use super::{administration, operations, quiescence, vitals};
+use super::{administration, operations, quiescence, upgrade, vitals};
 use crate::metadata::{Change, NewMember};
 use crate::placement::Assignment;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Answer, Caller, Handler, convert};
 use crate::types::config::{Founding, check_address};
+use crate::types::level;
 use crate::types::{Budget, ClusterId, Error, GroupId, Kind, NodeId, ReplicaId, Result};
 
 /// How long the member whose place is asked for may take to show that it is alive.
@@ -96,6 +97,16 @@ impl Handlers {
             request::Body::Manage(asked) => Box::pin(async move {
                 administration::manage(&core, asked, timeout).await.map(reply::Body::Managed)
             }),
+            request::Body::Upgrade(asked) => Box::pin(async move {
+                upgrade::run(&core, asked.finalize, timeout).await.map(Into::into)
+            }),
+            request::Body::PrepareLevel(asked) => {
+                check_member(core.cluster, &core.state().removed, caller)?;
+                Box::pin(async move {
+                    upgrade::prepare(&core, level::known(asked.level)?).await?;
+                    Ok(message::LevelPrepared {}.into())
+                })
+            }
             request::Body::Quiesce(question) => {
                 check_member(core.cluster, &core.state().removed, caller)?;
                 now(reply::Body::Quiesced(quiescence::answer(&core, &question)))
@@ -142,6 +153,7 @@ fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
         removed: caller.node.is_some_and(|node| core.state().removed.contains(&node)),
         sizes: if ping.sizes { vitals::led(core) } else { Vec::new() },
         ready: vitals::ready(core, &ping.heirs),
+        supported_level: level::SUPPORTED.into(),
     }
 }
 
@@ -259,6 +271,14 @@ async fn admit(core: &Core, join: message::Join, timeout: Duration) -> Result<me
     let node = convert::node_id(join.node)
         .ok_or_else(|| Error::new(Kind::InvalidArgument, "a member needs an id"))?;
     check_address(&join.address)?;
+    if join.supported_level < state.level.into() {
+        return Err(Error::new(
+            Kind::Unsupported,
+            "the node is too old for the cluster's feature level; upgrade it",
+        )
+        .with("feature_level", state.level)
+        .with("supported", join.supported_level));
+    }
     let out_of_range = |_| Error::new(Kind::InvalidArgument, "setting out of range");
     let demands = Founding {
         partitions: join.partitions.map(u16::try_from).transpose().map_err(out_of_range)?,
@@ -277,7 +297,11 @@ async fn admit(core: &Core, join: message::Join, timeout: Duration) -> Result<me
         zone: (!join.zone.is_empty()).then(|| join.zone.clone()),
         weight_milli: join.weight_milli,
     };
-    let decision = core.decide(&Change::Join { member, replaces }, timeout).await?;
+    let change = match state.level {
+        0 => Change::Join { member, replaces },
+        level => Change::JoinAt { member, replaces, level },
+    };
+    let decision = core.decide(&change, timeout).await?;
     let crate::metadata::Decision::Joined { metadata } = decision else {
         return Err(Error::internal("joining was answered with something else"));
     };
@@ -286,6 +310,7 @@ async fn admit(core: &Core, join: message::Join, timeout: Duration) -> Result<me
     Ok(message::Joined {
         cluster: convert::cluster_bytes(Some(core.cluster)),
         metadata_replica: metadata.0,
+        level: state.level.into(),
         members: members(core),
         settings: Some(message::ClusterSettings {
             partitions: u32::from(config.partitions),

@@ -98,6 +98,7 @@ impl Host {
         wanted: Option<ReplicaId>,
     ) -> Result<()> {
         if let Some(running) = self.replica(partition) {
+            running.raise_level(state.level);
             let group = running.group();
             let (damage, unreadable) = (group.damage(), group.unreadable());
             if let Some(damage) = &damage {
@@ -155,6 +156,7 @@ impl Host {
         if alone {
             started.found(self.node).await?;
         }
+        started.raise_level(state.level);
         self.replicas.write().insert(partition, Arc::new(started));
         Ok(())
     }

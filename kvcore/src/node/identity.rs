@@ -6,10 +6,11 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::types::config::ClusterConfig;
+use crate::types::level::{self, FeatureLevel};
 use crate::types::os::replace_file;
 use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
 
-/// The version of the file that is written; a larger one is refused.
+/// The version of the file at feature level 0. Each level adds one.
 const FORMAT: u32 = 1;
 pub(super) const NAME: &str = "identity.json";
 
@@ -28,6 +29,8 @@ pub(super) struct Place {
     pub(super) metadata: ReplicaId,
     /// Set on the founder: what the cluster is founded with, in case the founding was interrupted.
     pub(super) founding: Option<ClusterConfig>,
+    /// The feature level that a version must support to open the directory.
+    pub(super) level: FeatureLevel,
 }
 
 /// The file: people read it, so ids are in the form they are shown in.
@@ -73,7 +76,7 @@ impl Identity {
     /// `StorageFull`, `Internal`.
     pub(super) fn save(&self, dir: &Path) -> Result<()> {
         let stored = Stored {
-            format: FORMAT,
+            format: FORMAT + self.place.as_ref().map_or(0, |place| u32::from(place.level)),
             node: self.node.to_string(),
             cluster: self.place.as_ref().map(|place| place.cluster.to_string()),
             metadata_replica: self.place.as_ref().map(|place| place.metadata.0),
@@ -92,11 +95,11 @@ fn parse(bytes: &[u8]) -> Result<Identity> {
     // The version first, and by itself: a newer file may have fields that are not known here.
     let Version { format } =
         serde_json::from_slice(bytes).map_err(|error| damaged().because(error))?;
-    if format != FORMAT {
+    let Ok(level) = level::known(format.wrapping_sub(FORMAT)) else {
         return Err(Error::new(Kind::Unsupported, "the data directory is of another version")
             .with("format", format)
-            .with("known", FORMAT));
-    }
+            .with("known", FORMAT + u32::from(level::SUPPORTED)));
+    };
     let stored: Stored = serde_json::from_slice(bytes).map_err(|error| damaged().because(error))?;
     let node = stored.node.parse().map_err(|error| damaged().because(error))?;
     let place = match (stored.cluster, stored.metadata_replica) {
@@ -105,6 +108,7 @@ fn parse(bytes: &[u8]) -> Result<Identity> {
             cluster: cluster.parse().map_err(|error| damaged().because(error))?,
             metadata: ReplicaId(metadata),
             founding: stored.founding,
+            level,
         }),
         _ => return Err(damaged()),
     };
@@ -117,7 +121,7 @@ mod tests {
 
     fn identity() -> Identity {
         let founding = Some(ClusterConfig::default());
-        let place = Place { cluster: ClusterId(5), metadata: ReplicaId(1), founding };
+        let place = Place { cluster: ClusterId(5), metadata: ReplicaId(1), founding, level: 0 };
         Identity { node: NodeId(9), place: Some(place) }
     }
 
@@ -137,7 +141,7 @@ mod tests {
         identity().save(dir.path()).unwrap();
         let path = dir.path().join(NAME);
         let text = fs::read_to_string(&path).unwrap();
-        fs::write(&path, text.replace("\"format\": 1", "\"format\": 2, \"new\": 0")).unwrap();
+        fs::write(&path, text.replace("\"format\": 1", "\"format\": 99, \"new\": 0")).unwrap();
         assert_eq!(Identity::load(dir.path()).unwrap_err().kind(), Kind::Unsupported);
         fs::write(&path, &text[..text.len() / 2]).unwrap();
         let error = Identity::load(dir.path()).unwrap_err();

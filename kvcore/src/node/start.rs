@@ -386,7 +386,7 @@ impl Ground {
         });
         self.handlers.0.open(core.clone());
         if let Some(founding) = &place.founding
-            && let Err(error) = found(&core, founding.clone()).await
+            && let Err(error) = found(&core, founding.clone(), place.level).await
         {
             core.metadata.stop().await;
             return Err(error);

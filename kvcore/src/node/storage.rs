@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, RwLock};
 
 use super::directory::{Directory, LOG, LayoutGuard, SNAPSHOTS, STATE};
+use super::identity::Identity;
 use crate::engine::{Engine, Family, MemoryEngine, Ranges, keys};
 use crate::raft::{LogStore, MemoryLog, Staging, Weight};
 use crate::types::config::StorageConfig;
+use crate::types::level::FeatureLevel;
 use crate::types::{Budget, Error, GroupId, Kind, ReplicaId, Result, Room};
 use crate::wal::{self, Tag, Wal};
 
@@ -34,6 +36,8 @@ pub(super) struct Storage {
     staging: Staging,
     /// When the state was last opened anew.
     reopened: Mutex<Option<Instant>>,
+    /// Held while `identity.json` is rewritten.
+    identity: Mutex<()>,
 }
 
 enum Logs {
@@ -81,6 +85,7 @@ impl Storage {
             engine,
             staging,
             reopened: Mutex::default(),
+            identity: Mutex::default(),
         })
     }
 
@@ -96,6 +101,21 @@ impl Storage {
     pub(super) fn check_in_place(&self) -> Result<()> {
         // The engine is always asked, so that it stops its compactions.
         self.guard.as_ref().map_or(Ok(()), LayoutGuard::check).and(self.engine.check_in_place())
+    }
+
+    /// Durably locks versions below a feature level out of the data directory. Blocks.
+    ///
+    /// # Errors
+    /// `Corruption`, `StorageFull`, `Internal`.
+    pub(super) fn raise_level(&self, level: FeatureLevel) -> Result<()> {
+        let Some(dir) = self.directory() else { return Ok(()) };
+        let _alone = self.identity.lock();
+        self.check_in_place()?;
+        let lost = || Error::new(Kind::Corruption, "the data directory has lost its identity");
+        let mut identity = Identity::load(dir)?.ok_or_else(lost)?;
+        let place = identity.place.as_mut().ok_or_else(lost)?;
+        place.level = place.level.max(level);
+        identity.save(dir)
     }
 
     /// What the storage may take.

@@ -10,6 +10,7 @@ use super::log_time::LogTime;
 use super::sessions::{Sessions, Verdict, untimely};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
+use crate::types::level::{self, FeatureLevel};
 use crate::types::{
     Bug, Change, Command, Error, GroupId, Kind, Mutation, Outcome, PartitionId, Result, Revision,
     planted,
@@ -20,10 +21,15 @@ use crate::wal::Position;
 const FORMAT: u8 = 2;
 /// That of an entry that has a batch among its commands; for the rest it is the same.
 const WITH_BATCHES: u8 = 3;
+/// That of an entry above feature level 0. The level follows, then the same as in the others.
+const WITH_LEVEL: u8 = 4;
 
 /// One log entry: commands that were waiting together. `B` holds keys and values, as in a [`Command`].
 #[derive(Serialize, Deserialize)]
 pub(super) struct Entry<B = Bytes> {
+    /// The feature level whose rules apply to it. In the entry, so that all replicas switch at the same index.
+    #[serde(skip)]
+    pub(super) level: FeatureLevel,
     /// What time it was for the leader when it proposed the entry; log time is the largest seen.
     pub(super) time_ms: u64,
     pub(super) commands: Vec<Command<B>>,
@@ -36,7 +42,10 @@ impl<B: AsRef<[u8]> + Serialize> Entry<B> {
         // The log keeps it for long: room that is found by doubling would stay unused, and be half of it.
         let weight = |command: &Command<B>| 64 + command.mutation.weight();
         let mut bytes = Vec::with_capacity(16 + self.commands.iter().map(weight).sum::<usize>());
-        bytes.push(format);
+        match self.level {
+            0 => bytes.push(format),
+            level => bytes.extend([WITH_LEVEL, level]),
+        }
         postcard::to_extend(self, bytes)
             .map(Bytes::from)
             .map_err(|error| Error::internal("commands cannot be encoded").because(error))
@@ -46,14 +55,19 @@ impl<B: AsRef<[u8]> + Serialize> Entry<B> {
 impl<'a> Entry<&'a [u8]> {
     /// What was encoded. Keys and values stay where they are.
     pub(super) fn decode(payload: &'a [u8]) -> Result<Entry<&'a [u8]>> {
-        match payload.split_first() {
-            Some((&(FORMAT | WITH_BATCHES), rest)) => postcard::from_bytes(rest).map_err(|error| {
-                Error::new(Kind::Corruption, "log entry does not parse").because(error)
-            }),
-            other => Err(Error::new(Kind::Unsupported, "log entry of an unknown format")
-                .with("format", other.map_or(0, |(format, _)| *format))
-                .with("known", WITH_BATCHES)),
-        }
+        let (level, rest) = match payload {
+            [FORMAT | WITH_BATCHES, rest @ ..] => (0, rest),
+            [WITH_LEVEL, level, rest @ ..] => (level::known((*level).into())?, rest),
+            _ => {
+                return Err(Error::new(Kind::Unsupported, "log entry of an unknown format")
+                    .with("format", payload.first().unwrap_or(&0))
+                    .with("known", WITH_LEVEL));
+            }
+        };
+        let entry = postcard::from_bytes(rest).map_err(|error| {
+            Error::new(Kind::Corruption, "log entry does not parse").because(error)
+        })?;
+        Ok(Entry { level, ..entry })
     }
 }
 
@@ -221,6 +235,7 @@ impl Apply for Partition {
 
     fn apply(&mut self, _at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
         let entry = Entry::decode(payload)?;
+        self.sessions.level = entry.level;
         self.header.time_ms = self.header.time_ms.max(entry.time_ms);
         self.log_time.reached(self.header.time_ms);
         self.sessions.expire(self.header.time_ms, batch);

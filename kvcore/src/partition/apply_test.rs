@@ -30,7 +30,7 @@ impl Bench {
 
     fn entry(&mut self, time_ms: u64, commands: Vec<Command>) -> Vec<Outcome> {
         self.index += 1;
-        let payload = Entry { time_ms, commands }.encode().unwrap();
+        let payload = Entry { level: 0, time_ms, commands }.encode().unwrap();
         let mut batch = Batch::default();
         let at = Position { term: 1, index: self.index };
         let reply = self.partition.apply(at, &payload, &mut batch).unwrap();
@@ -193,7 +193,7 @@ fn a_partition_whose_time_is_years_ahead_says_so_and_serves() {
 fn an_entry_of_a_newer_version_stops_the_replica() {
     let mut bench = Bench::new();
     let at = Position { term: 1, index: 1 };
-    let newer = Bytes::from_static(&[WITH_BATCHES + 1, 0]);
+    let newer = Bytes::from_static(&[WITH_LEVEL + 1, 0]);
     let error = bench.partition.apply(at, &newer, &mut Batch::default()).unwrap_err();
     assert_eq!(error.kind(), Kind::Unsupported);
 }
@@ -235,7 +235,8 @@ fn only_an_entry_with_a_batch_needs_replicas_that_know_batches() {
     let mut bench = Bench::new();
     let (single, batch) =
         (bench.command(put("a", "1")), bench.command(Mutation::Batch { changes: Vec::new() }));
-    let first = |commands| Entry { time_ms: 1, commands }.encode().unwrap().first().copied();
+    let first =
+        |commands| Entry { level: 0, time_ms: 1, commands }.encode().unwrap().first().copied();
     assert_eq!(first(vec![single.clone()]), Some(FORMAT));
     assert_eq!(first(vec![single, batch]), Some(WITH_BATCHES));
     let unknown = Entry::decode(&[WITH_BATCHES + 1]).err().unwrap();
@@ -259,4 +260,33 @@ fn what_finds_no_room_for_its_answer_is_not_applied() {
     let put = Outcome::Put { revision: 1 };
     let outcomes = bench.entry(1, vec![next, refused.clone(), refused]);
     assert_eq!(outcomes, [Outcome::Deleted { existed: false }, put.clone(), put]);
+}
+
+#[test]
+fn level_1_sustains_500_new_sessions_a_second_and_recognizes_their_retries() {
+    let mut bench = Bench::new();
+    let mut second = |level, now: u64, of: u64| {
+        let command = |nth| Command {
+            session: SessionId(of * 500 + nth),
+            sequence: 1,
+            lowest_unanswered: 1,
+            not_after_ms: (of + 305) * 1000,
+            mutation: Mutation::Put {
+                key: Bytes::from("k"),
+                value: Bytes::new(),
+                if_revision: None,
+            },
+        };
+        let entry =
+            Entry { level, time_ms: now * 1000, commands: (1..=500).map(command).collect() };
+        let at = Position { term: 1, index: now };
+        let reply = bench.partition.apply(at, &entry.encode().unwrap(), &mut Batch::default());
+        let Ok(Reply::Outcomes(mut outcomes)) = reply else { panic!("{reply:?}") };
+        outcomes.pop().unwrap()
+    };
+    for now in 0..310 {
+        assert_eq!(second(1, now, now), Outcome::Put { revision: (now + 1) * 500 });
+    }
+    assert_eq!(second(1, 310, 9), Outcome::Put { revision: 5000 });
+    assert_eq!(second(0, 310, 310).into_result().unwrap_err().kind(), Kind::Overloaded);
 }

@@ -4,6 +4,7 @@
 //! partition, the larger its entries. Most of what an entry costs is the same whatever is in it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -16,6 +17,7 @@ use tracing::{Instrument, trace_span};
 use super::apply::Entry;
 use super::log_time::Calendar;
 use crate::raft::{Group, Reply};
+use crate::types::level::{self, FeatureLevel};
 use crate::types::{Command, Error, Kind, Outcome, Result};
 
 /// Commands that may wait; beyond that the caller is told to come later.
@@ -79,13 +81,20 @@ impl Gathered {
 /// The queue in front of a partition's log. Dropping it ends its task once what waits is done.
 pub(super) struct Proposer {
     queue: mpsc::Sender<Place>,
+    level: Arc<AtomicU8>,
 }
 
 impl Proposer {
     pub(super) fn start(group: Group, calendar: Calendar) -> Proposer {
         let (queue, waiting) = mpsc::channel(QUEUE);
-        tokio::spawn(run(group, calendar, waiting));
-        Proposer { queue }
+        let level = Arc::<AtomicU8>::default();
+        tokio::spawn(run(group, calendar, level.clone(), waiting));
+        Proposer { queue, level }
+    }
+
+    /// Proposes entries at that feature level from now on.
+    pub(super) fn raise_level(&self, level: FeatureLevel) {
+        self.level.fetch_max(level, Ordering::Relaxed);
     }
 
     /// Proposes a command; what it came to. `held` is dropped when neither the queue nor an entry
@@ -107,7 +116,19 @@ impl Proposer {
             }
         })?;
         match answer.await {
-            Ok(outcome) => outcome?.into_result(),
+            Ok(outcome) => outcome?.into_result().map_err(|error| {
+                if error.kind() != Kind::Overloaded {
+                    return error;
+                }
+                match level::require(
+                    self.level.load(Ordering::Relaxed),
+                    level::MANY_SESSIONS,
+                    "a higher limit",
+                ) {
+                    Ok(()) => error,
+                    Err(remedy) => error.because(remedy),
+                }
+            }),
             Err(_) => {
                 Err(Error::new(Kind::Timeout, "the replica stopped with the command under way"))
             }
@@ -115,7 +136,12 @@ impl Proposer {
     }
 }
 
-async fn run(group: Group, mut calendar: Calendar, mut waiting: mpsc::Receiver<Place>) {
+async fn run(
+    group: Group,
+    mut calendar: Calendar,
+    level: Arc<AtomicU8>,
+    mut waiting: mpsc::Receiver<Place>,
+) {
     let (mut under_way, mut stranded) = (FuturesUnordered::new(), FuturesUnordered::new());
     let mut window = 1;
     loop {
@@ -127,7 +153,8 @@ async fn run(group: Group, mut calendar: Calendar, mut waiting: mpsc::Receiver<P
                 let gathered = gather(&first, &mut waiting);
                 window = if gathered.full() { WINDOW } else { 1 };
                 if !gathered.commands.is_empty() {
-                    let entry = propose(group.clone(), calendar.now_ms(), gathered).boxed();
+                    let level = level.load(Ordering::Relaxed);
+                    let entry = propose(group.clone(), level, calendar.now_ms(), gathered).boxed();
                     let leader = group.clone();
                     under_way.push(settle(group.lease(), move || leader.has_lease(), entry));
                 }
@@ -167,9 +194,9 @@ fn gather(first: &Place, waiting: &mut mpsc::Receiver<Place>) -> Gathered {
     gathered
 }
 
-async fn propose(group: Group, time_ms: u64, gathered: Gathered) {
+async fn propose(group: Group, level: FeatureLevel, time_ms: u64, gathered: Gathered) {
     let Gathered { commands, answers, held, .. } = gathered;
-    let proposed = match (Entry { time_ms, commands }).encode() {
+    let proposed = match (Entry { level, time_ms, commands }).encode() {
         Ok(payload) => {
             let commands = answers.len();
             let entry = trace_span!(target: "stages", parent: None, "entry", commands);

@@ -15,6 +15,7 @@ use crate::engine::{Engine, Family, keys};
 use crate::raft::{Group, GroupOptions, LogStore, Staging};
 use crate::rpc::Pool;
 use crate::types::config::Timers;
+use crate::types::level::FeatureLevel;
 use crate::types::{
     Command, Consistency, Error, GroupId, Kind, Limits, NodeId, Outcome, PartitionId, ReplicaId,
     Result, Seam, limits,
@@ -94,6 +95,11 @@ impl Replica {
     /// Its membership in the partition's group.
     pub fn group(&self) -> &Group {
         &self.group
+    }
+
+    /// Proposes entries at that feature level from now on. The metadata group must have committed it.
+    pub fn raise_level(&self, level: FeatureLevel) {
+        self.proposer.raise_level(level);
     }
 
     /// Makes this the only replica of a new partition, on that node.

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{Batch, Family, View, keys};
+use crate::types::level::{self, FeatureLevel};
 use crate::types::{Command, Error, GroupId, Kind, Outcome, Result, SessionId, limits};
 
 /// The number under which a session's header is stored; commands count from 1.
@@ -66,7 +67,8 @@ pub(super) struct Header {
 #[derive(Default)]
 struct Session {
     header: Header,
-    answers: BTreeMap<u64, Record>,
+    /// How many of its answers are kept.
+    answers: usize,
 }
 
 /// How much there is room for.
@@ -83,6 +85,10 @@ pub(super) struct Sessions {
     group: GroupId,
     room: Room,
     known: BTreeMap<SessionId, Session>,
+    /// By session and sequence. One map for all: most sessions of short-lived clients have a single answer.
+    answers: BTreeMap<(SessionId, u64), Record>,
+    /// The feature level of the entry being applied, which selects the limits.
+    pub(super) level: FeatureLevel,
     /// When what is forgotten; a session as a whole under the number of its header.
     deadlines: BTreeSet<(u64, SessionId, u64)>,
     /// What all answers weigh.
@@ -94,12 +100,21 @@ impl Sessions {
     pub(super) fn new(group: GroupId, sessions: usize) -> Sessions {
         let answers = limits::ANSWERS_PER_SESSION;
         let room = Room { sessions, answers, bytes: limits::ANSWERS_BYTES };
-        Sessions { group, room, known: BTreeMap::new(), deadlines: BTreeSet::new(), bytes: 0 }
+        Sessions {
+            group,
+            room,
+            known: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            level: 0,
+            deadlines: BTreeSet::new(),
+            bytes: 0,
+        }
     }
 
     /// Reads all answers from the engine.
     pub(super) fn load(&mut self, view: &dyn View) -> Result<()> {
         self.known.clear();
+        self.answers.clear();
         self.deadlines.clear();
         self.bytes = 0;
         let mut range = keys::session_range(self.group);
@@ -122,7 +137,8 @@ impl Sessions {
                 self.deadlines.insert((record.not_after_ms, id, sequence));
                 session.outlasts(record.not_after_ms);
                 self.bytes += record.weight();
-                session.answers.insert(sequence, record);
+                session.answers += 1;
+                self.answers.insert((id, sequence), record);
             }
         }
         for (id, session) in &self.known {
@@ -144,27 +160,26 @@ impl Sessions {
         if let Some(kind) = untimely(command, now_ms) {
             return Verdict::Refused(kind);
         }
+        let (sessions, bytes) = match self.level >= level::MANY_SESSIONS {
+            true => (limits::MANY_SESSIONS_PER_PARTITION, 2 * self.room.bytes),
+            false => (self.room.sessions, self.room.bytes),
+        };
+        let full = self.bytes >= bytes;
         match self.known.get(&command.session) {
-            None if self.known.len() >= self.room.sessions || self.is_full() => {
-                Verdict::Refused(Kind::Overloaded)
-            }
+            None if self.known.len() >= sessions || full => Verdict::Refused(Kind::Overloaded),
             None => Verdict::Fresh,
-            Some(session) => match session.answers.get(&command.sequence) {
+            Some(session) => match self.answers.get(&(command.session, command.sequence)) {
                 Some(record) => Verdict::Known(record.outcome.clone()),
                 // The session said it had that answer, and it was forgotten.
                 None if command.sequence < session.header.lowest => {
                     Verdict::Refused(Kind::SessionExpired)
                 }
-                None if session.answers.len() >= self.room.answers || self.is_full() => {
+                None if session.answers >= self.room.answers || full => {
                     Verdict::Refused(Kind::Overloaded)
                 }
                 None => Verdict::Fresh,
             },
         }
-    }
-
-    fn is_full(&self) -> bool {
-        self.bytes >= self.room.bytes
     }
 
     /// Forgets the answers that the session says it has: with every command, for one that finds no room
@@ -178,8 +193,8 @@ impl Sessions {
         };
         session.header.lowest = lowest;
         batch.put(Family::Meta, keys::session(self.group, id, HEADER), encode(&session.header)?);
-        let kept = session.answers.split_off(&lowest);
-        for (sequence, record) in std::mem::replace(&mut session.answers, kept) {
+        for ((_, sequence), record) in self.answers.extract_if((id, 0)..(id, lowest), |_, _| true) {
+            session.answers -= 1;
             self.bytes -= record.weight();
             self.deadlines.remove(&(record.not_after_ms, id, sequence));
             batch.delete(Family::Meta, keys::session(self.group, id, sequence));
@@ -204,8 +219,8 @@ impl Sessions {
         batch.put(Family::Meta, keys::session(self.group, id, command.sequence), encode(&record)?);
         self.deadlines.insert((record.not_after_ms, id, command.sequence));
         self.bytes += record.weight();
-        let session = self.known.entry(id).or_default();
-        session.answers.insert(command.sequence, record);
+        self.known.entry(id).or_default().answers += 1;
+        self.answers.insert((id, command.sequence), record);
         Ok(())
     }
 
@@ -217,15 +232,13 @@ impl Sessions {
             }
             self.deadlines.pop_first();
             batch.delete(Family::Meta, keys::session(self.group, id, sequence));
-            let forgotten: usize = if sequence == HEADER {
-                let session = self.known.remove(&id).unwrap_or_default();
-                session.answers.values().map(Record::weight).sum()
-            } else {
-                let session = self.known.get_mut(&id);
-                let record = session.and_then(|session| session.answers.remove(&sequence));
-                record.map_or(0, |record| record.weight())
-            };
-            self.bytes -= forgotten;
+            if sequence == HEADER {
+                // Its answers expire no later, so this loop removes them as well.
+                self.known.remove(&id);
+            } else if let Some(record) = self.answers.remove(&(id, sequence)) {
+                self.known.entry(id).and_modify(|session| session.answers -= 1);
+                self.bytes -= record.weight();
+            }
         }
     }
 }

@@ -67,5 +67,6 @@ pub use membership::Voters;
 pub use memory_log::MemoryLog;
 pub use quiescence::Idle;
 pub use staging::Staging;
+pub(crate) use staging::blocking;
 pub use state_machine::Apply;
 pub use types::Reply;

@@ -56,6 +56,8 @@ bodies! {
     Plan -> Planned,
     ReadIndex -> ReadIndexed,
     Quiesce -> Quiesced,
+    Upgrade -> Upgraded,
+    PrepareLevel -> LevelPrepared,
 }
 
 /// What a page takes when it is sent to whoever called without a link, in bytes: five stand before each message.

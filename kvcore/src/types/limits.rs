@@ -26,11 +26,13 @@ pub const PAGE_PAIRS: usize = 10_000;
 pub const MESSAGE_BYTES: usize = 20 * 1024 * 1024;
 /// Bytes of requests a node holds in flight at once.
 pub const INFLIGHT_BYTES: usize = 256 * 1024 * 1024;
-/// Sessions one partition remembers. No setting: all replicas of it must judge alike.
+/// Sessions one partition remembers at feature level 0. No setting: all replicas of it must judge alike.
 pub const SESSIONS_PER_PARTITION: usize = 10_000;
+/// Sessions one partition remembers from feature level 1.
+pub const MANY_SESSIONS_PER_PARTITION: usize = 256 * 1024;
 /// Answers one partition remembers of one session.
 pub const ANSWERS_PER_SESSION: usize = 64 * 1024;
-/// Bytes of answers one partition remembers, and one answer more.
+/// Bytes of answers one partition remembers, and one answer more. From feature level 1, twice as many.
 pub const ANSWERS_BYTES: usize = 32 * 1024 * 1024;
 /// How far a command's deadline may lie ahead of log time, in milliseconds: a day, the longest call; the 300 s for
 /// which its retries are recognized beyond that; and as much for clocks that differ.

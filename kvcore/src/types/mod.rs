@@ -15,6 +15,7 @@ pub mod config;
 pub mod consistency;
 pub mod error;
 pub mod ids;
+pub mod level;
 pub mod limits;
 pub(crate) mod os;
 mod planted;

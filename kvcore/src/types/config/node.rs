@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::cluster::Founding;
+use super::cluster::{Founding, out_of_range};
 use super::storage::StorageConfig;
 use super::timers::Timers;
 use crate::types::error::{Error, Kind, Result};
+use crate::types::level::{self, FeatureLevel};
 use crate::types::limits::Limits;
 
 /// The options of a node.
@@ -28,6 +29,9 @@ pub struct NodeConfig {
     pub bootstrap: bool,
     /// What the cluster is, or must be. Default: nothing demanded.
     pub founding: Founding,
+    /// The feature level of a new cluster; a lower one lets older versions join. An existing cluster keeps its own.
+    /// Default: the highest that this version supports.
+    pub feature_level: Option<FeatureLevel>,
     /// The failure zone (rack, data centre) of this node. Default: none.
     pub zone: Option<String>,
     /// The node's share of the data against others': 0.01 to 100. Default: 1.
@@ -51,6 +55,7 @@ impl Default for NodeConfig {
             join: Vec::new(),
             bootstrap: false,
             founding: Founding::default(),
+            feature_level: None,
             zone: None,
             weight: 1.0,
             start_timeout: Duration::from_secs(60),
@@ -80,6 +85,9 @@ impl NodeConfig {
             check_address(address)?;
         }
         weight_milli(self.weight)?;
+        if let Some(level) = self.feature_level.filter(|level| *level > level::SUPPORTED) {
+            return Err(out_of_range("feature_level", level, format!("0 to {}", level::SUPPORTED)));
+        }
         self.timers.validate()?;
         self.limits.validate()?;
         self.storage.validate()?;

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::{Cluster, Direct, Mix, MixPlan, Stage, binary, older};
+use cluster::{Cluster, Direct, Mix, MixPlan, Stage, binary, distkv, eventually, older};
 
 const FLAGS: [&str; 1] = ["--partitions=16"];
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -41,6 +41,24 @@ impl Story {
         self.mix.wait_for_more(PROGRESS, PATIENCE);
         self.mix.figures().verdict().unwrap();
         runs
+    }
+
+    /// Upgrades a cluster of old nodes for good.
+    fn finalize(&mut self, old: &Path, stage: &Stage) {
+        let endpoints = self.cluster.endpoints();
+        let upgrade = |action| distkv(&["upgrade", action, "--endpoints", &endpoints]);
+        assert!(self.replace(0, binary()));
+        if upgrade("status").ok().contains("nothing to finalize") {
+            return;
+        }
+        upgrade("finalize").assert_refused("InvalidArgument", &["older version"]);
+        distkv(&["health", "--wait", "--endpoints", &endpoints]).ok();
+        assert!((1..3).all(|nth| self.replace(nth, binary())));
+        upgrade("finalize").ok();
+        assert!(!self.replace(1, old), "the old version is locked out");
+        let mut late = stage.seat("late").with(&["--join", &endpoints]);
+        late.program = old.into();
+        late.refuse().assert_refused("Unsupported", &["feature level"]);
     }
 }
 
@@ -83,9 +101,41 @@ fn versions_run_together_and_nothing_is_lost_there_and_back() {
     if old != new {
         let back = (0..3).filter(|nth| story.replace(*nth, old)).count();
         println!("{back} of 3 went back");
+        assert_eq!(back, 3, "every node can be rolled back before finalization");
+        story.finalize(old, &stage);
     }
     println!("{}", story.mix.stop());
     for seat in &story.cluster.seats {
         story.mix.check(&Direct::to(&seat.address)).unwrap();
     }
+}
+
+#[test]
+fn finalizing_needs_every_member_and_locks_every_directory() {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 3, &["--partitions=1", "--feature-level=0"]);
+    let endpoints = cluster.endpoints();
+    let upgrade = |action| distkv(&["upgrade", action, "--endpoints", &endpoints, "--timeout=2"]);
+    let locked = |cluster: &Cluster| {
+        let identities = cluster
+            .seats
+            .iter()
+            .map(|seat| std::fs::read_to_string(seat.data_dir.join("identity.json")).unwrap());
+        identities.filter(|text| text.contains("\"format\": 2")).count()
+    };
+    assert!(upgrade("status").ok().starts_with("feature level 0"));
+    cluster.seats[2].kill();
+    assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
+    cluster.seats[2].start();
+    eventually(PATIENCE, "level 1", || {
+        let finalized = upgrade("finalize");
+        upgrade("status")
+            .stdout
+            .starts_with("feature level 1")
+            .then_some(())
+            .ok_or(finalized.stderr)
+    });
+    assert_eq!(locked(&cluster), 3);
+    cluster.add(stage.seat("late"), &[]);
+    assert_eq!(locked(&cluster), 4);
 }

@@ -1,0 +1,42 @@
+//! Feature levels: which stored formats and messages a cluster may use.
+//!
+//! A cluster stays at its level while nodes are upgraded, so each can be rolled back. Finalizing raises the level for good.
+
+use super::error::{Error, Kind, Result};
+
+/// A feature level. Level 0 is the first release.
+pub type FeatureLevel = u8;
+
+/// Partitions remember more client sessions.
+pub const MANY_SESSIONS: FeatureLevel = 1;
+/// The highest level that this version supports.
+pub const SUPPORTED: FeatureLevel = MANY_SESSIONS;
+
+/// Checks that a cluster at level `current` may use a feature.
+///
+/// # Errors
+/// `Unsupported`, with the way to finalize.
+pub fn require(current: FeatureLevel, needed: FeatureLevel, feature: &str) -> Result<()> {
+    if current >= needed {
+        return Ok(());
+    }
+    Err(Error::new(
+        Kind::Unsupported,
+        format!(
+            "{feature} needs feature level {needed}, and the cluster is at {current}; upgrade all nodes, then run \
+             `distkv upgrade finalize` or call `finalize_upgrade()` on a client"
+        ),
+    ))
+}
+
+/// A level read from disk or received from a peer.
+///
+/// # Errors
+/// `Unsupported` if it is above [`SUPPORTED`].
+pub fn known(level: u32) -> Result<FeatureLevel> {
+    FeatureLevel::try_from(level).ok().filter(|level| *level <= SUPPORTED).ok_or_else(|| {
+        Error::new(Kind::Unsupported, "the feature level needs a newer version of distkv")
+            .with("feature_level", level)
+            .with("supported", SUPPORTED)
+    })
+}
