@@ -37,6 +37,10 @@ pub struct Settings {
     /// Found a cluster although there are addresses to join, if none of them belongs to one
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub bootstrap: Option<bool>,
+    /// Create a cluster once N nodes are up, every --join address answers and none belongs to a cluster; use the same
+    /// flags on all nodes, and leave them in place
+    #[arg(long, value_name = "N")]
+    pub bootstrap_expect: Option<u16>,
     /// Partitions of the cluster, a power of two; fixed at its founding [default: 8]
     #[arg(long)]
     pub partitions: Option<u16>,
@@ -120,6 +124,7 @@ impl Settings {
             in_memory,
             join: if self.join.is_empty() { file.join } else { self.join },
             bootstrap: self.bootstrap.or(file.bootstrap),
+            bootstrap_expect: self.bootstrap_expect.or(file.bootstrap_expect),
             partitions: self.partitions.or(file.partitions),
             replication_factor: self.replication_factor.or(file.replication_factor),
             vnodes: self.vnodes.or(file.vnodes),
@@ -169,6 +174,7 @@ impl Settings {
                 vnodes: self.vnodes,
             },
             feature_level: self.feature_level,
+            bootstrap_expect: self.bootstrap_expect,
             zone: self.zone,
             weight: self.weight.unwrap_or(default.weight),
             start_timeout: self.start_timeout.map_or(default.start_timeout, Duration::from),

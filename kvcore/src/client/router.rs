@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::RwLock;
+use tokio::time::Instant;
 
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Peer, Pool, convert};
@@ -20,6 +21,10 @@ use crate::types::{ClusterId, Error, Kind, NodeId, PartitionId, Result, Token};
 const REFRESH: Duration = Duration::from_secs(1);
 /// Between two pictures that are taken.
 const PAUSE: Duration = Duration::from_millis(50);
+/// How long connecting waits for the other endpoints after the first answer, to compare their clusters.
+const COMPARE: Duration = Duration::from_secs(1);
+/// The same once a majority of the endpoints agrees.
+const COMPARE_REST: Duration = Duration::from_millis(100);
 
 /// The picture. Cheap to clone; all clones are the same.
 #[derive(Clone)]
@@ -47,7 +52,7 @@ impl Router {
     /// Finds the cluster through any of the endpoints.
     ///
     /// # Errors
-    /// `Unavailable` if none answers in time, with the last reason.
+    /// `Unavailable` if none answers in time, with the last reason; `WrongCluster` if they belong to different clusters.
     pub async fn connect(pool: Pool, endpoints: Vec<String>, timeout: Duration) -> Result<Router> {
         let inner = Inner {
             pool,
@@ -59,11 +64,12 @@ impl Router {
         let router = Router(Arc::new(inner));
         let found = super::retry::until(timeout, 0, |left| {
             let router = router.clone();
-            async move { router.look(left).await }
+            async move { router.discover(left).await }
         });
         found.await.map_err(|error| {
             let kind = match error.kind() {
                 Kind::Timeout => Kind::Unavailable,
+                Kind::WrongCluster => return error,
                 kind => kind,
             };
             Error::new(kind, "no endpoint answers")
@@ -212,6 +218,37 @@ impl Router {
             }
         }
         Err(last)
+    }
+
+    /// Takes the first routes from the endpoints, and checks that all that answer belong to one cluster.
+    async fn discover(&self, timeout: Duration) -> Result<()> {
+        let endpoints = &self.0.endpoints;
+        let ask = |endpoint: &String| {
+            self.0.pool.address_peer(endpoint).call(message::Route {}.into(), timeout)
+        };
+        let mut answers: FuturesUnordered<_> = endpoints.iter().map(ask).collect();
+        let mut found = Err(Error::new(Kind::Unavailable, "there is nobody to ask"));
+        // Until one endpoint has answered, the calls' own timeouts end the wait.
+        let (mut deadline, mut agreeing) = (Instant::now() + timeout + COMPARE, 0);
+        while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, answers.next()).await {
+            agreeing += usize::from(answer.is_ok());
+            match answer.and_then(|reply| self.take(reply.try_into()?)) {
+                Err(error) if error.kind() == Kind::WrongCluster => {
+                    return Err(Error::new(
+                        Kind::WrongCluster,
+                        "the endpoints belong to different clusters; list those of one",
+                    )
+                    .with("endpoints", endpoints.join(","))
+                    .because(error));
+                }
+                taken => found = found.or(taken),
+            }
+            if found.is_ok() {
+                let wait = if agreeing * 2 > endpoints.len() { COMPARE_REST } else { COMPARE };
+                deadline = deadline.min(Instant::now() + wait.min(timeout / 2));
+            }
+        }
+        found
     }
 
     fn take(&self, routes: message::Routes) -> Result<()> {

@@ -1,9 +1,15 @@
 //! How a node comes to its place in a cluster: it has one, it is let into one, or it founds one.
 //!
 //! A node that was given addresses to join never founds a cluster by itself: two halves of one
-//! intended cluster would each accept writes. Only `bootstrap` lets it, and only if none of the
-//! addresses belongs to a cluster.
+//! intended cluster would each accept writes. Only `bootstrap` or `bootstrap_expect` lets it, and only if
+//! none of the addresses belongs to a cluster.
+//!
+//! Nodes that may bootstrap exclude each other with one flag each. A node sets its flag, then probes all addresses, and
+//! creates the cluster only if it sees no other flag. Of two such nodes, the one that probes later sees the other's flag.
+//! A node clears its flag while it sees that of a lower id, so one of them proceeds. With `bootstrap_expect` every address
+//! must answer, so neither a network partition nor a wiped disk can hide a flag or an existing cluster.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -12,7 +18,7 @@ use super::core::Core;
 use super::identity::Place;
 use crate::metadata::{Change, Metadata, NewMember};
 use crate::rpc::message::{self, reply, request};
-use crate::rpc::{Pool, convert};
+use crate::rpc::{Pool, Probed, convert};
 use crate::types::config::{ClusterConfig, NodeConfig};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
@@ -27,6 +33,8 @@ const FOUND: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(20);
 /// Between two rounds of asking everybody.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Between two log lines about what the node waits for.
+const REPORT: Duration = Duration::from_secs(5);
 
 /// A node on its way to a place.
 pub(super) struct Seeker<'a> {
@@ -44,15 +52,60 @@ impl Seeker<'_> {
     /// `Unavailable` if nobody to join answered in time; what the cluster refused the node with.
     pub(super) async fn find(&self, deadline: Instant) -> Result<Place> {
         let config = self.config;
-        if config.join.is_empty() || (config.bootstrap && !self.anybody_belongs().await) {
-            return Ok(Place {
-                cluster: ClusterId(self.seam.next_u128().max(1)),
-                metadata: Metadata::FOUNDER,
-                level: config.feature_level.unwrap_or(level::SUPPORTED),
-                founding: Some(config.founding.found(config.data_dir.is_some())?),
-            });
+        let (mut flag, mut cluster_seen) = (config.join.is_empty() || config.bootstrap, false);
+        let mut report = Instant::now() + REPORT;
+        loop {
+            self.pool.set_bootstrapping(flag);
+            let probes = futures::future::join_all(
+                config.join.iter().map(|address| self.pool.probe(address)),
+            )
+            .await;
+            let members: Vec<_> = config
+                .join
+                .iter()
+                .zip(&probes)
+                .filter_map(|(address, probe)| Some((address, probe.as_ref().ok()?.cluster?)))
+                .collect();
+            let flags = probes
+                .iter()
+                .flatten()
+                .filter(|other| other.bootstrapping && other.node != self.node);
+            let rival = flags.map(|other| other.node).min();
+            let flagged = std::mem::take(&mut flag);
+            cluster_seen |= !members.is_empty();
+            let obstacle = if cluster_seen {
+                match self.join(&members).await {
+                    Ok(place) => return Ok(place),
+                    Err(error) => error,
+                }
+            } else if let Err(error) = self.check_bootstrap(&probes) {
+                error
+            } else if flagged && rival.is_none() {
+                return Ok(Place {
+                    cluster: ClusterId(self.seam.next_u128().max(1)),
+                    metadata: Metadata::FOUNDER,
+                    level: config.feature_level.unwrap_or(level::SUPPORTED),
+                    founding: Some(config.founding.found(config.data_dir.is_some())?),
+                });
+            } else {
+                flag = rival.is_none_or(|rival| self.node < rival);
+                Error::new(Kind::Unavailable, "another node is creating the cluster")
+            };
+            if lasting(obstacle.kind()) {
+                return Err(obstacle);
+            }
+            if Instant::now() + PAUSE >= deadline {
+                return Err(Error::new(Kind::Unavailable, "nobody to join answered in time")
+                    .with("join", config.join.join(","))
+                    .with("start_timeout_ms", config.start_timeout.as_millis())
+                    .because(obstacle));
+            }
+            if Instant::now() >= report {
+                report = Instant::now() + REPORT;
+                tracing::info!(reason = %obstacle, "waiting for other nodes");
+            }
+            tokio::time::sleep(PAUSE).await;
         }
-        self.join(deadline).await
     }
 
     /// For a node that has a place: checks that the addresses it was given do not belong to another
@@ -86,40 +139,56 @@ impl Seeker<'_> {
         Ok(())
     }
 
-    async fn anybody_belongs(&self) -> bool {
-        let dials = self.config.join.iter().map(|address| {
-            let peer = self.pool.address_peer(address);
-            async move { peer.connect(DIAL).await }
-        });
-        let dialled = futures::future::join_all(dials).await;
-        dialled.iter().flatten().any(|caller| caller.cluster.is_some())
+    /// Whether enough nodes answered for this one to create a cluster.
+    fn check_bootstrap(&self, probes: &[Result<Probed>]) -> Result<()> {
+        let config = self.config;
+        if config.bootstrap_expect.is_none() && (config.bootstrap || config.join.is_empty()) {
+            return Ok(());
+        }
+        let mut nodes = BTreeSet::from([self.node]);
+        for probe in probes {
+            nodes.insert(probe.as_ref().map_err(Error::again)?.node);
+        }
+        match config.bootstrap_expect {
+            Some(expected) if nodes.len() >= expected.into() => Ok(()),
+            Some(expected) => Err(Error::new(
+                Kind::InvalidArgument,
+                "join lists fewer nodes than expected; add the others",
+            )
+            .with("nodes", nodes.len())
+            .with("bootstrap_expect", expected)),
+            None => Err(Error::new(
+                Kind::Unavailable,
+                "no node belongs to a cluster yet; set bootstrap_expect to create one",
+            )),
+        }
     }
 
-    async fn join(&self, deadline: Instant) -> Result<Place> {
+    /// Asks these members in turn.
+    async fn join(&self, members: &[(&String, ClusterId)]) -> Result<Place> {
+        if let Some([(one, _), (other, _)]) =
+            members.array_windows().find(|[one, other]| one.1 != other.1)
+        {
+            return Err(Error::new(
+                Kind::WrongCluster,
+                "the addresses to join belong to different clusters; list those of one",
+            )
+            .with("address", one)
+            .with("other", other));
+        }
         let mut last = Error::new(Kind::Unavailable, "there is nobody to join");
-        loop {
-            for address in &self.config.join {
-                match self.ask(address).await {
-                    Ok(place) => return Ok(place),
-                    Err(error) if lasting(error.kind()) => {
-                        return Err(Error::new(
-                            error.kind(),
-                            "the cluster does not let this node in",
-                        )
+        for (address, _) in members {
+            match self.ask(address).await {
+                Ok(place) => return Ok(place),
+                Err(error) if lasting(error.kind()) => {
+                    return Err(Error::new(error.kind(), "the cluster does not let this node in")
                         .with("address", address)
                         .because(error));
-                    }
-                    Err(error) => last = error,
                 }
+                Err(error) => last = error,
             }
-            if Instant::now() + PAUSE >= deadline {
-                return Err(Error::new(Kind::Unavailable, "nobody to join answered in time")
-                    .with("join", self.config.join.join(","))
-                    .with("start_timeout_ms", self.config.start_timeout.as_millis())
-                    .because(last));
-            }
-            tokio::time::sleep(PAUSE).await;
         }
+        Err(last)
     }
 
     async fn ask(&self, address: &str) -> Result<Place> {

@@ -299,7 +299,12 @@ impl Ground {
     fn check_intent(&self) -> Result<()> {
         let config = &self.config;
         match &self.directory {
-            Some(directory) if self.known && config.join.is_empty() && !config.bootstrap => {
+            Some(directory)
+                if self.known
+                    && config.join.is_empty()
+                    && !config.bootstrap
+                    && config.bootstrap_expect.is_none() =>
+            {
                 Err(Error::new(
                     Kind::InvalidArgument,
                     "the data directory was used to join a cluster; give it addresses to join, or \

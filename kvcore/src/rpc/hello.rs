@@ -26,6 +26,17 @@ pub struct Identity {
     pub address: String,
 }
 
+/// What a node answered to a probe.
+#[derive(Clone, Copy, Debug)]
+pub struct Probed {
+    /// Its id.
+    pub node: NodeId,
+    /// Its cluster, if it has one.
+    pub cluster: Option<ClusterId>,
+    /// Whether it intends to create a cluster.
+    pub bootstrapping: bool,
+}
+
 impl Identity {
     /// What to send over a link, one for snapshots only if `bulk`, at that time of the wall clock.
     pub(super) fn hello(&self, bulk: bool, time_ms: u64) -> Hello {
@@ -37,6 +48,7 @@ impl Identity {
             version: env!("CARGO_PKG_VERSION").into(),
             bulk,
             time_ms,
+            ..Hello::default()
         }
     }
 

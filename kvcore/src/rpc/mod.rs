@@ -52,6 +52,6 @@ mod slots;
 
 pub use front::{Call, Front, Reply};
 pub use handler::{Answer, Caller, Handler};
-pub use hello::Identity;
+pub use hello::{Identity, Probed};
 pub use peer::Peer;
 pub use pool::Pool;

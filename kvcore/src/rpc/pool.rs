@@ -1,6 +1,7 @@
 //! All links of one process.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,9 +15,9 @@ use super::activity::Activity;
 use super::front::Front;
 use super::grpc::{self, Incoming, Outgoing};
 use super::handler::{Caller, Handler};
-use super::hello::{self, Identity};
+use super::hello::{self, Identity, Probed};
 use super::link::{self, Ending, Lifeline, Link};
-use super::message::frame;
+use super::message::{Hello, frame};
 use super::peer::Peer;
 use super::serving::{Budgets, Serving};
 use super::slots::{Route, Slots, Target};
@@ -24,6 +25,8 @@ use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result, Seam};
 
 /// How long a dial may take, from the name lookup to the other side's hello.
 const DIAL: Duration = Duration::from_secs(3);
+/// The least time between two warnings about failed handshakes.
+const WARNINGS: Duration = Duration::from_secs(10);
 /// How long `close` waits before it stops what has not stopped by itself.
 const CLOSING: Duration = Duration::from_secs(2);
 /// The most bytes that wait to be sent over one link, of nodes, and as many of clients.
@@ -38,6 +41,9 @@ pub struct Pool(Arc<Inner>);
 pub(super) struct Inner {
     this: Weak<Inner>,
     identity: Mutex<Identity>,
+    bootstrapping: AtomicBool,
+    /// When a failed handshake was last logged.
+    warned: Mutex<Option<Duration>>,
     handler: Mutex<Option<Arc<dyn Handler>>>,
     seam: Seam,
     queue_bytes: usize,
@@ -69,6 +75,8 @@ impl Pool {
         Pool(Arc::new_cyclic(|this| Inner {
             this: Weak::clone(this),
             identity: Mutex::new(identity),
+            bootstrapping: AtomicBool::new(false),
+            warned: Mutex::default(),
             handler: Mutex::new(handler),
             seam,
             queue_bytes: limits.inflight_bytes.min(QUEUE_BYTES),
@@ -97,6 +105,41 @@ impl Pool {
     /// The cluster this process belongs to; for a client, the one that it met first.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.0.identity.lock().cluster
+    }
+
+    /// Sets what probes learn as [`Probed::bootstrapping`].
+    pub fn set_bootstrapping(&self, bootstrapping: bool) {
+        self.0.bootstrapping.store(bootstrapping, Ordering::SeqCst);
+    }
+
+    /// Asks who is at an address. Uses a connection of its own, so the answer is never older than the call.
+    ///
+    /// # Errors
+    /// `Unavailable` if no node answers within 3 s; `Unsupported` for another protocol.
+    pub async fn probe(&self, address: &str) -> Result<Probed> {
+        let probe = async {
+            let (mut outgoing, mut incoming) = grpc::client::dial(
+                address,
+                self.0.names.clone(),
+                self.0.window,
+                Activity::default(),
+            )
+            .await?;
+            let ours = Hello { probe: true, ..Identity::default().hello(false, 0) };
+            hello::send(&mut outgoing, frame::Body::Hello(ours)).await?;
+            let theirs = hello::receive(&mut incoming).await?;
+            let (node, bootstrapping) = (NodeId(theirs.node), theirs.bootstrapping);
+            Ok(Probed {
+                node,
+                bootstrapping,
+                cluster: Identity::default().admit(theirs, 0)?.cluster,
+            })
+        };
+        let late = |_| Err(Error::new(Kind::Unavailable, "the peer did not answer in time"));
+        tokio::time::timeout(DIAL, probe)
+            .await
+            .unwrap_or_else(late)
+            .map_err(|error| error.with("address", address))
     }
 
     /// Writes a node's address, `host:port`, into the book. A new address drops a link that is not
@@ -204,7 +247,7 @@ impl Inner {
     }
 
     /// Judges a hello. A client without a cluster takes the first that it meets for its own.
-    fn admit(&self, hello: super::message::Hello) -> Result<Caller> {
+    fn admit(&self, hello: Hello) -> Result<Caller> {
         let mut identity = self.identity.lock();
         let caller = identity.admit(hello, self.seam.clock.wall_ms())?;
         if identity.node.is_none() && identity.cluster.is_none() {
@@ -214,7 +257,21 @@ impl Inner {
     }
 
     fn hello(&self, bulk: bool) -> frame::Body {
-        frame::Body::Hello(self.identity.lock().hello(bulk, self.seam.clock.wall_ms()))
+        let mut hello = self.identity.lock().hello(bulk, self.seam.clock.wall_ms());
+        hello.bootstrapping = self.bootstrapping.load(Ordering::SeqCst);
+        frame::Body::Hello(hello)
+    }
+
+    /// Logs a failed handshake that an operator must know about.
+    fn warn(&self, error: &Error) {
+        let (now, mut warned) = (self.seam.clock.monotonic(), self.warned.lock());
+        if error.kind() != Kind::Unavailable
+            && error.kind() != Kind::Closed
+            && warned.is_none_or(|then| now >= then + WARNINGS)
+        {
+            *warned = Some(now);
+            tracing::warn!(%error, "handshake refused");
+        }
     }
 
     /// Takes a link from the door: the other side speaks first.
@@ -230,14 +287,18 @@ impl Inner {
             // The door sees to it that this does not wait for ever.
             let Ok(hello) = hello::receive(&mut incoming).await else { return };
             let Some(inner) = pool.upgrade() else { return };
-            let admitted = inner.admit(hello);
+            let probe = hello.probe;
+            let admitted = inner.admit(hello).inspect_err(|error| inner.warn(error));
             let answer = match &admitted {
                 Ok(caller) => inner.hello(caller.bulk),
                 Err(error) => frame::Body::Failure(super::convert::failure(error)),
             };
             drop(inner);
             let sent = hello::send(&mut outgoing, answer).await;
-            if let (Ok(caller), Ok(())) = (admitted, sent) {
+            if probe {
+                // Stays open until the prober has read the answer.
+                drop(hello::receive(&mut incoming).await);
+            } else if let (Ok(caller), Ok(())) = (admitted, sent) {
                 door.greeted();
                 carry(&pool, lifeline, caller, None, incoming, outgoing).await;
             }
@@ -303,6 +364,7 @@ async fn dial(pool: Weak<Inner>, target: Target, address: Arc<str>, lifeline: Li
             let ending = Ending::from(&error.with("address", &address));
             if let Some(pool) = pool.upgrade() {
                 let now = pool.seam.clock.monotonic();
+                pool.warn(&ending.error());
                 let chance = pool.seam.entropy.next_u64();
                 pool.slots.lock().failed(&target, &link, &ending, now, chance);
             }

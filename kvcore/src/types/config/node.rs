@@ -27,6 +27,9 @@ pub struct NodeConfig {
     /// Found a cluster although there are addresses to join, if none of them belongs to one.
     /// Default: false.
     pub bootstrap: bool,
+    /// Create a cluster once this many nodes, this one included, are up, every address in `join` answers, and none
+    /// belongs to a cluster. Give all nodes the same value and addresses. Overrides `bootstrap`. Default: none.
+    pub bootstrap_expect: Option<u16>,
     /// What the cluster is, or must be. Default: nothing demanded.
     pub founding: Founding,
     /// The feature level of a new cluster; a lower one lets older versions join. An existing cluster keeps its own.
@@ -54,6 +57,7 @@ impl Default for NodeConfig {
             data_dir: None,
             join: Vec::new(),
             bootstrap: false,
+            bootstrap_expect: None,
             founding: Founding::default(),
             feature_level: None,
             zone: None,
@@ -87,6 +91,16 @@ impl NodeConfig {
         weight_milli(self.weight)?;
         if let Some(level) = self.feature_level.filter(|level| *level > level::SUPPORTED) {
             return Err(out_of_range("feature_level", level, format!("0 to {}", level::SUPPORTED)));
+        }
+        let most = self.join.len() + 1;
+        if let Some(nodes) =
+            self.bootstrap_expect.filter(|nodes| !(1..=most).contains(&usize::from(*nodes)))
+        {
+            return Err(out_of_range(
+                "bootstrap_expect",
+                nodes,
+                format!("1 to {most}; list every expected node in join"),
+            ));
         }
         self.timers.validate()?;
         self.limits.validate()?;

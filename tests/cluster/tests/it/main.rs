@@ -8,6 +8,7 @@
 mod arrivals;
 mod bad_input;
 mod blind;
+mod bootstrap;
 mod clocks;
 mod commands;
 mod counters;

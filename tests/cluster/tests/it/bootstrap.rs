@@ -1,0 +1,71 @@
+//! Identical flags on every node make exactly one cluster.
+
+use std::time::Duration;
+
+use cluster::{Cluster, Stage, distkv, eventually};
+
+fn unstarted(stage: &Stage, flags: &[&str]) -> Cluster {
+    let mut cluster =
+        Cluster { seats: (0..3).map(|nth| stage.seat(&format!("node-{nth}"))).collect() };
+    let endpoints = cluster.endpoints();
+    for seat in &mut cluster.seats {
+        seat.set(&[flags, &["--join", &endpoints, "--partitions=1"]].concat());
+    }
+    cluster
+}
+
+#[track_caller]
+fn assert_one(cluster: &Cluster) {
+    for seat in &cluster.seats {
+        assert_eq!(seat.ready().cluster, cluster.seats[0].ready().cluster);
+    }
+}
+
+#[test]
+fn concurrent_bootstraps_make_one_cluster() {
+    for _ in 0..8 {
+        let stage = Stage::new();
+        let mut cluster = unstarted(&stage, &["--bootstrap", "--in-memory"]);
+        cluster.start_all();
+        assert_one(&cluster);
+    }
+}
+
+#[test]
+fn wiped_nodes_make_no_second_cluster_while_a_member_is_unreachable() {
+    let stage = Stage::new();
+    let mut cluster = unstarted(&stage, &["--bootstrap-expect=3"]);
+    cluster.start_all();
+    assert_one(&cluster);
+    cluster.kill_all();
+    for seat in &mut cluster.seats[..2] {
+        std::fs::remove_dir_all(&seat.data_dir).unwrap();
+        seat.flags.push("--start-timeout=2".into());
+        seat.begin();
+    }
+    for seat in &mut cluster.seats[..2] {
+        seat.wait_exit(Duration::from_secs(30)).assert_refused("Unavailable", &[]);
+    }
+}
+
+#[test]
+fn endpoints_of_two_clusters_are_refused_and_the_mismatch_is_logged() {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 2, &["--in-memory", "--partitions=1"]);
+    // It has no address to join, so it comes back as a cluster of its own.
+    cluster.seats[0].kill();
+    cluster.seats[0].start();
+    let endpoints = cluster.endpoints();
+    distkv(&["get", "key", "--endpoints", &endpoints])
+        .assert_refused("WrongCluster", &["different clusters"]);
+    stage
+        .seat("third")
+        .with(&["--join", &endpoints])
+        .refuse()
+        .assert_refused("WrongCluster", &["different clusters"]);
+    for seat in &cluster.seats {
+        eventually(Duration::from_secs(30), "a warning", || {
+            seat.stderr().contains("the cluster is another one").then_some(()).ok_or(seat.stderr())
+        });
+    }
+}
