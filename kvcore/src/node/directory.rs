@@ -9,7 +9,7 @@ use super::damage::DAMAGED;
 use super::identity::{self, Identity};
 use super::space::{RESERVE, is_reserve};
 use crate::types::os::{PinnedPath, create_private_dir, private_file};
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Kind, NodeId, Result};
 use crate::wal;
 
 pub(super) const LOG: &str = "log";
@@ -75,6 +75,16 @@ impl Directory {
 
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Renames the subdirectories of a node that was replaced to `NAME.old-NODE`.
+    pub(super) fn set_aside(&self, node: NodeId) -> Result<()> {
+        for name in SUBDIRECTORIES.into_iter().filter(|name| self.path.join(name).exists()) {
+            let path = self.path.join(name);
+            fs::rename(&path, self.path.join(format!("{name}.old-{node}")))
+                .map_err(|error| Error::from(error).with("directory", path.display()))?;
+        }
+        Ok(File::open(&self.path)?.sync_all()?)
     }
 }
 

@@ -113,27 +113,24 @@ impl Seeker<'_> {
     ///
     /// # Errors
     /// `WrongCluster`.
-    pub(super) async fn check(&self) -> Result<()> {
-        let dials = self.config.join.iter().map(|address| {
-            let peer = self.pool.address_peer(address);
-            async move { (address, peer.connect(DIAL).await) }
-        });
-        for (address, dialled) in futures::future::join_all(dials).await {
-            match dialled {
-                Err(error) if error.kind() == Kind::WrongCluster => {
+    pub(super) async fn check(&self, ours: ClusterId) -> Result<()> {
+        let probes = futures::future::join_all(
+            self.config.join.iter().map(|address| self.pool.probe(address)),
+        )
+        .await;
+        for (address, probe) in self.config.join.iter().zip(probes) {
+            match probe {
+                Ok(Probed { cluster: Some(theirs), .. }) if theirs != ours => {
                     return Err(Error::new(
                         Kind::WrongCluster,
                         "the data directory belongs to another cluster than the address to join",
                     )
                     .with("address", address)
-                    .because(error));
+                    .with("theirs", theirs)
+                    .with("ours", ours));
                 }
                 Err(error) => tracing::debug!(%error, address, "address to join does not answer"),
-                Ok(caller) => {
-                    if let Some((node, address)) = caller.node.zip(caller.address.as_ref()) {
-                        self.pool.set_address(node, address);
-                    }
-                }
+                Ok(probed) => self.pool.set_address(probed.node, &probed.address),
             }
         }
         Ok(())

@@ -75,6 +75,7 @@ async fn ask(core: &Core) {
     for (node, answer) in futures::future::join_all(asked).await {
         if let Ok(reply::Body::Pong(pong)) = answer {
             core.vitals.lock().insert(node, Vitals::from(&pong));
+            core.pool.incarnations().set_rejection(node, None);
             if pong.removed {
                 core.departed.send_replace(Some(Departure::Removed));
             }

@@ -38,6 +38,7 @@ mod front;
 mod handlers;
 mod host;
 mod identity;
+mod incarnation;
 #[cfg(feature = "rocksdb")]
 mod inspection;
 mod liveness;

@@ -20,12 +20,14 @@ use super::front::Front;
 use super::handlers::Handlers;
 use super::host::Host;
 use super::identity::{Identity, Place};
+use super::incarnation::{self, OldCopy};
 use super::reads::LongReads;
 use super::storage::Storage;
 use super::{
     departure, liveness, mover, quiescence, rebalancer, space, succession, trimmer, upkeep, vitals,
 };
 use crate::metadata::{Metadata, MetadataOptions};
+use crate::raft::blocking;
 use crate::rpc::{self, Caller, Handler, Peer, Pool};
 use crate::types::config::NodeConfig;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result, Seam};
@@ -84,17 +86,44 @@ impl Node {
     /// # Errors
     /// `InvalidArgument`, `WrongCluster`, `Unavailable`, `Corruption`, `StorageFull`, `Unsupported`,
     /// `Internal`. Nothing is left running then.
-    pub async fn start(config: NodeConfig, seam: Seam) -> Result<Node> {
+    pub async fn start(mut config: NodeConfig, seam: Seam) -> Result<Node> {
         config.validate()?;
         let deadline = Instant::now() + config.start_timeout;
-        let ground = Ground::lay(config, seam).await?;
-        let (pool, handlers) = (ground.pool.clone(), ground.handlers.0.clone());
-        let node = ground.build(deadline).await;
-        if node.is_err() {
+        loop {
+            let ground = Ground::lay(config.clone(), seam.clone()).await?;
+            let (pool, handlers, directory) =
+                (ground.pool.clone(), ground.handlers.0.clone(), ground.directory.clone());
+            let mut old_copy = None;
+            let error = match ground.build(deadline, &mut old_copy).await {
+                Ok(node) => return Ok(node),
+                Err(error) => error,
+            };
             handlers.close();
             pool.close().await;
+            let Some((old_copy, directory)) = old_copy.zip(directory) else { return Err(error) };
+            config = old_copy.replace(directory, config, &seam, deadline).await?;
         }
-        node
+    }
+
+    /// Starts answering requests, and starts the tasks.
+    async fn serve(&mut self, place: &Place, keeper: space::Keeper) -> Result<()> {
+        let (core, tasks) = (&self.core, &mut self.tasks);
+        self.handlers.0.open(core.clone());
+        if let Some(founding) = &place.founding {
+            found(core, founding.clone(), place.level).await?;
+        }
+        tasks.spawn(upkeep::run(core.clone()));
+        tasks.spawn(space::run(core.clone(), keeper));
+        tasks.spawn(trimmer::run(core.clone()));
+        tasks.spawn(liveness::run(core.clone()));
+        tasks.spawn(mover::run(core.clone()));
+        tasks.spawn(rebalancer::run(core.clone()));
+        tasks.spawn(succession::run(core.clone()));
+        tasks.spawn(quiescence::run(core.clone()));
+        tasks.spawn(vitals::run(core.clone()));
+        tasks.spawn(departure::run(core.clone(), self.handlers.0.clone()));
+        tasks.spawn(incarnation::run(core.clone()));
+        Ok(())
     }
 
     /// The node's id.
@@ -159,6 +188,7 @@ impl Node {
         }
         core.host.stop().await;
         core.metadata.stop().await;
+        incarnation::save(&core).await;
         let storage = core.storage.clone();
         drop(core);
         let closed = close(storage.clone()).await;
@@ -198,6 +228,9 @@ impl Ground {
         };
         let handler: Arc<dyn Handler> = handlers.clone();
         let pool = Pool::new(who, Some(handler), &config.limits, seam.clone());
+        if directory.is_some() {
+            pool.incarnations().await_log();
+        }
         let front =
             Front::new(handlers.clone(), config.limits.clone(), seam.clone(), handlers.serves());
         if let Err(error) = pool.serve(listener, Some(Arc::new(front))) {
@@ -218,11 +251,12 @@ impl Ground {
         })
     }
 
-    async fn build(mut self, deadline: Instant) -> Result<Node> {
+    /// Sets `old_copy` if it fails because peers have seen a later state of the directory.
+    async fn build(mut self, deadline: Instant, old_copy: &mut Option<OldCopy>) -> Result<Node> {
         let resumed = self.identity.place.is_some();
         let (place, storage) = match self.identity.place.clone() {
             Some(place) => {
-                self.seeker().check().await?;
+                self.seeker().check(place.cluster).await?;
                 let directory = self.directory.as_deref();
                 directory.map_or(Ok(()), Storage::check)?;
                 (place, self.open().await?)
@@ -231,21 +265,28 @@ impl Ground {
         };
         let storage = Arc::new(storage);
         let built = self.run(&place, storage.clone()).await;
-        let (core, tasks) = match built {
+        let (core, keeper) = match built {
             Ok(built) => built,
             Err(error) => return Err(abandon(storage, error).await),
         };
         // The node has it now. To stop a node that does not come up would wait for whoever holds it besides.
         drop(storage);
-        let node = Node {
+        let mut node = Node {
             core,
             handlers: self.handlers,
             listen: self.listen,
-            tasks,
+            tasks: JoinSet::new(),
             directory: self.directory,
         };
-        let ready = ready(&node.core, &place, resumed, deadline).await;
-        if let Err(error) = ready {
+        let started = async {
+            if let Some(rejection) = incarnation::introduce(&node.core).await {
+                *old_copy = Some(OldCopy::of(&node.core, rejection)?);
+                return Err(rejection.error());
+            }
+            node.serve(&place, keeper).await?;
+            ready(&node.core, &place, resumed, deadline).await
+        };
+        if let Err(error) = started.await {
             // The reason for stopping says more than what stopping might add.
             drop(node.stop().await);
             return Err(error);
@@ -267,19 +308,25 @@ impl Ground {
     async fn open(&self) -> Result<Storage> {
         let directory = self.directory.clone();
         let (config, seed) = (self.config.storage.clone(), self.seam.entropy.next_u64());
-        let opened = tokio::task::spawn_blocking(move || {
+        let (storage, peers, _directory) = blocking(move || {
             let path = directory.as_deref().map(Directory::path);
             if let Some(path) = path {
                 space::make_room(path, &config)?;
             }
             let storage = Storage::open(path, &config, seed)?;
+            let peers = path.map(incarnation::load);
             // If nobody waits any more, the storage is closed before the directory is free.
-            Ok((storage, directory))
+            Ok((storage, peers, directory))
         })
-        .await;
-        let opened =
-            opened.map_err(|error| Error::internal("opening was interrupted").because(error))?;
-        opened.map(|(storage, _directory)| storage)
+        .await?;
+        if let Some(peers) = peers {
+            self.pool.incarnations().start(
+                self.seam.entropy.next_u64(),
+                storage.log_sequence.clone(),
+                &peers,
+            );
+        }
+        Ok(storage)
     }
 
     /// Finds a place in a cluster; it is on disk before anything is built on it.
@@ -350,8 +397,12 @@ impl Ground {
         .await
     }
 
-    /// Starts the metadata replica and the tasks.
-    async fn run(&self, place: &Place, storage: Arc<Storage>) -> Result<(Arc<Core>, JoinSet<()>)> {
+    /// Starts the metadata replica.
+    async fn run(
+        &self,
+        place: &Place,
+        storage: Arc<Storage>,
+    ) -> Result<(Arc<Core>, space::Keeper)> {
         let node = self.identity.node;
         let damage = Arc::new(Damage::load(storage.directory())?);
         // What is held back is given back before anything needs it.
@@ -389,25 +440,7 @@ impl Ground {
             metadata,
             host,
         });
-        self.handlers.0.open(core.clone());
-        if let Some(founding) = &place.founding
-            && let Err(error) = found(&core, founding.clone(), place.level).await
-        {
-            core.metadata.stop().await;
-            return Err(error);
-        }
-        let mut tasks = JoinSet::new();
-        tasks.spawn(upkeep::run(core.clone()));
-        tasks.spawn(space::run(core.clone(), keeper));
-        tasks.spawn(trimmer::run(core.clone()));
-        tasks.spawn(liveness::run(core.clone()));
-        tasks.spawn(mover::run(core.clone()));
-        tasks.spawn(rebalancer::run(core.clone()));
-        tasks.spawn(succession::run(core.clone()));
-        tasks.spawn(quiescence::run(core.clone()));
-        tasks.spawn(vitals::run(core.clone()));
-        tasks.spawn(departure::run(core.clone(), self.handlers.0.clone()));
-        Ok((core, tasks))
+        Ok((core, keeper))
     }
 }
 

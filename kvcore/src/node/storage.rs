@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
@@ -32,6 +33,8 @@ pub(super) struct Storage {
     guard: Option<LayoutGuard>,
     config: StorageConfig,
     logs: RwLock<Logs>,
+    /// See [`wal::Options::sequence`].
+    pub(super) log_sequence: Arc<AtomicU64>,
     engine: Arc<dyn Engine>,
     staging: Staging,
     /// When the state was last opened anew.
@@ -58,6 +61,7 @@ impl Storage {
     /// `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
     pub(super) fn open(dir: Option<&Path>, config: &StorageConfig, seed: u64) -> Result<Storage> {
         let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
+        let log_sequence = Arc::default();
         let (logs, engine): (Logs, Arc<dyn Engine>) = match dir {
             None => {
                 // A replica that arrives may find here what other nodes let in for the partitions that they
@@ -69,7 +73,7 @@ impl Storage {
             }
             Some(dir) => {
                 let engine = open_state(&dir.join(STATE), config)?;
-                let wal = Wal::open(&dir.join(LOG), wal_options(config))?;
+                let wal = Wal::open(&dir.join(LOG), wal_options(config, &log_sequence))?;
                 // Before the node is a member of anything: see `check`.
                 wal.establish()?;
                 (Logs::Disk(wal), engine)
@@ -82,6 +86,7 @@ impl Storage {
             guard: dir.map(LayoutGuard::new).transpose()?,
             config: config.clone(),
             logs: RwLock::new(logs),
+            log_sequence,
             engine,
             staging,
             reopened: Mutex::default(),
@@ -323,7 +328,7 @@ impl Storage {
         // It says once more what it failed with.
         drop(failed.close());
         // Nobody waits for the lock while the log is read back.
-        let opened = Wal::open(&dir.join(LOG), wal_options(&self.config))?;
+        let opened = Wal::open(&dir.join(LOG), wal_options(&self.config, &self.log_sequence))?;
         *self.logs.write() = Logs::Disk(opened);
         Ok(())
     }
@@ -385,13 +390,14 @@ fn parse_owner(stored: &[u8]) -> Result<ReplicaId> {
     Ok(ReplicaId(u64::from_le_bytes(bytes)))
 }
 
-fn wal_options(config: &StorageConfig) -> wal::Options {
+fn wal_options(config: &StorageConfig, sequence: &Arc<AtomicU64>) -> wal::Options {
     let usual = wal::Options::default();
     let cache = usize::try_from(config.memory_limit / LOG_CACHE).unwrap_or(usize::MAX);
     wal::Options {
         segment_bytes: config.log_segment(),
         garbage_bytes: config.log_budget / 2,
         cache_bytes: usual.cache_bytes.min(cache),
+        sequence: sequence.clone(),
         ..usual
     }
 }

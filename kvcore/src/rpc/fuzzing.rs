@@ -61,7 +61,7 @@ pub fn carry(
         let serving = Serving::new(link.clone(), Some(handler), caller.clone(), Budgets::new(ROOM));
         link.open(&caller);
         let call = last.call;
-        let last = Packet { frames: vec![last] };
+        let last = Packet { log_sequence: 0, frames: vec![last] };
         let packets = packets.into_iter().chain([last]).map(Ok);
         let (outgoing, mut sent) = mpsc::channel(0);
         let carried = run(&link, serving, stream::iter(packets).chain(stream::pending()), outgoing);

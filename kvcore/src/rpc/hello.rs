@@ -27,8 +27,10 @@ pub struct Identity {
 }
 
 /// What a node answered to a probe.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Probed {
+    /// The address that it advertises.
+    pub address: String,
     /// Its id.
     pub node: NodeId,
     /// Its cluster, if it has one.
@@ -98,7 +100,7 @@ pub(super) async fn send<O>(outgoing: &mut O, body: frame::Body) -> Result<()>
 where
     O: Sink<Parcel> + Unpin,
 {
-    let packet = Packet { frames: vec![Frame { call: 0, body: Some(body) }] };
+    let packet = Packet { log_sequence: 0, frames: vec![Frame { call: 0, body: Some(body) }] };
     outgoing
         .send(packet.into())
         .await

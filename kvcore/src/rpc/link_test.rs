@@ -46,7 +46,7 @@ fn carried(queue_bytes: usize) -> (Arc<Link>, Receiver, Sender, tokio::task::Joi
 }
 
 fn packet(call: u64, body: frame::Body) -> Packet {
-    Packet { frames: vec![Frame { call, body: Some(body) }] }
+    Packet { log_sequence: 0, frames: vec![Frame { call, body: Some(body) }] }
 }
 
 fn ask(call: u64, body: impl Into<request::Body>) -> Packet {
@@ -130,7 +130,10 @@ async fn a_second_hello_ends_the_link_and_all_that_it_does() {
 #[tokio::test]
 async fn what_a_newer_version_says_is_passed_over() {
     let (_link, mut sent, mut sender, _task) = carried(1 << 20);
-    sender.send(Packet { frames: vec![Frame { call: 1, body: None }] }).await.unwrap();
+    sender
+        .send(Packet { log_sequence: 0, frames: vec![Frame { call: 1, body: None }] })
+        .await
+        .unwrap();
     sender.send(ask(2, Ping::default())).await.unwrap();
     assert_eq!(sent.next().await.unwrap().packet.frames[0].call, 2);
 }

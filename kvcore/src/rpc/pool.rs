@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures::{SinkExt, TryStreamExt};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -16,9 +17,11 @@ use super::front::Front;
 use super::grpc::{self, Incoming, Outgoing};
 use super::handler::{Caller, Handler};
 use super::hello::{self, Identity, Probed};
+use super::incarnations::{Incarnations, Rejection, Sequences};
 use super::link::{self, Ending, Lifeline, Link};
 use super::message::{Hello, frame};
 use super::peer::Peer;
+use super::queue::Parcel;
 use super::serving::{Budgets, Serving};
 use super::slots::{Route, Slots, Target};
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result, Seam};
@@ -38,9 +41,13 @@ const QUEUE_BYTES: usize = 64 * 1024 * 1024;
 #[derive(Clone)]
 pub struct Pool(Arc<Inner>);
 
+/// The other side of a link whose handshake succeeded.
+type Admitted = (Caller, Sequences);
+
 pub(super) struct Inner {
     this: Weak<Inner>,
     identity: Mutex<Identity>,
+    incarnations: Incarnations,
     bootstrapping: AtomicBool,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Duration>>,
@@ -75,6 +82,7 @@ impl Pool {
         Pool(Arc::new_cyclic(|this| Inner {
             this: Weak::clone(this),
             identity: Mutex::new(identity),
+            incarnations: Incarnations::default(),
             bootstrapping: AtomicBool::new(false),
             warned: Mutex::default(),
             handler: Mutex::new(handler),
@@ -107,6 +115,11 @@ impl Pool {
         self.0.identity.lock().cluster
     }
 
+    /// This process's incarnation and those of its peers.
+    pub fn incarnations(&self) -> &Incarnations {
+        &self.0.incarnations
+    }
+
     /// Sets what probes learn as [`Probed::bootstrapping`].
     pub fn set_bootstrapping(&self, bootstrapping: bool) {
         self.0.bootstrapping.store(bootstrapping, Ordering::SeqCst);
@@ -130,6 +143,7 @@ impl Pool {
             let theirs = hello::receive(&mut incoming).await?;
             let (node, bootstrapping) = (NodeId(theirs.node), theirs.bootstrapping);
             Ok(Probed {
+                address: theirs.address.clone(),
                 node,
                 bootstrapping,
                 cluster: Identity::default().admit(theirs, 0)?.cluster,
@@ -247,17 +261,18 @@ impl Inner {
     }
 
     /// Judges a hello. A client without a cluster takes the first that it meets for its own.
-    fn admit(&self, hello: Hello) -> Result<Caller> {
+    fn admit(&self, hello: Hello) -> Result<Admitted> {
         let mut identity = self.identity.lock();
-        let caller = identity.admit(hello, self.seam.clock.wall_ms())?;
+        let caller = identity.admit(hello.clone(), self.seam.clock.wall_ms())?;
         if identity.node.is_none() && identity.cluster.is_none() {
             identity.cluster = caller.cluster;
         }
-        Ok(caller)
+        Ok((caller, self.incarnations.admit(&hello)?))
     }
 
     fn hello(&self, bulk: bool) -> frame::Body {
         let mut hello = self.identity.lock().hello(bulk, self.seam.clock.wall_ms());
+        self.incarnations.introduce(&mut hello);
         hello.bootstrapping = self.bootstrapping.load(Ordering::SeqCst);
         frame::Body::Hello(hello)
     }
@@ -290,7 +305,7 @@ impl Inner {
             let probe = hello.probe;
             let admitted = inner.admit(hello).inspect_err(|error| inner.warn(error));
             let answer = match &admitted {
-                Ok(caller) => inner.hello(caller.bulk),
+                Ok((caller, _)) => inner.hello(caller.bulk),
                 Err(error) => frame::Body::Failure(super::convert::failure(error)),
             };
             drop(inner);
@@ -356,7 +371,10 @@ async fn dial(pool: Weak<Inner>, target: Target, address: Arc<str>, lifeline: Li
         }
         ending = link.ended() => Err(ending.error()),
     };
-    match greeted {
+    if let (Target::Node(node), Some(pool)) = (&target, pool.upgrade()) {
+        pool.incarnations.set_rejection(*node, greeted.as_ref().err().and_then(Rejection::of));
+    }
+    match greeted.map_err(unreachable) {
         Ok((caller, incoming, outgoing)) => {
             carry(&pool, lifeline, caller, Some(target), incoming, outgoing).await;
         }
@@ -373,12 +391,17 @@ async fn dial(pool: Weak<Inner>, target: Target, address: Arc<str>, lifeline: Li
     }
 }
 
+/// To callers, a rejection of either side only means that the peer cannot be reached.
+fn unreachable(error: Error) -> Error {
+    if Rejection::of(&error).is_some() { error.into_kind(Kind::Unavailable) } else { error }
+}
+
 async fn greet(
     pool: &Weak<Inner>,
     link: &Link,
     target: &Target,
     address: &str,
-) -> Result<(Caller, Incoming, Outgoing)> {
+) -> Result<(Admitted, Incoming, Outgoing)> {
     let upgrade = || pool.upgrade().ok_or_else(|| Ending::closed().error());
     let (names, window) = upgrade().map(|pool| (pool.names.clone(), pool.window))?;
     let (mut outgoing, mut incoming) =
@@ -386,21 +409,21 @@ async fn greet(
     let ours = upgrade()?.hello(matches!(target, Target::Bulk(_)));
     hello::send(&mut outgoing, ours).await?;
     let theirs = hello::receive(&mut incoming).await?;
-    let caller = upgrade()?.admit(theirs)?;
+    let (caller, sequences) = upgrade()?.admit(theirs).map_err(unreachable)?;
     match target {
         Target::Node(node) | Target::Bulk(node) if caller.node != Some(*node) => {
             Err(Error::new(Kind::Unavailable, "another node answers at the address")
                 .with("expected", node)
                 .with("found", caller.node.map_or_else(|| "a client".into(), |id| id.to_string())))
         }
-        _ => Ok((caller, incoming, outgoing)),
+        _ => Ok(((caller, sequences), incoming, outgoing)),
     }
 }
 
 async fn carry(
     pool: &Weak<Inner>,
     lifeline: Lifeline,
-    caller: Caller,
+    (caller, sequences): Admitted,
     dialed: Option<Target>,
     incoming: Incoming,
     outgoing: Outgoing,
@@ -413,6 +436,11 @@ async fn carry(
     // Two nodes want to know at any time whether the other one is there.
     let _active = between_nodes.then(|| link.activity().begin());
     drop(inner);
+    let incoming = incoming.inspect_ok(|packet| sequences.received(packet.log_sequence));
+    let outgoing = outgoing.with(|mut parcel: Parcel| {
+        parcel.packet.log_sequence = sequences.own();
+        std::future::ready(Ok::<_, <Outgoing as futures::Sink<Parcel>>::Error>(parcel))
+    });
     let ending = link::run(link, serving, incoming, outgoing).await;
     if let Some(inner) = pool.upgrade() {
         inner.lost(link, dialed.as_ref(), &ending, opened_at);

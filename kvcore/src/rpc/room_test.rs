@@ -91,7 +91,10 @@ async fn answers_that_nobody_reads_keep_their_room() {
     for call in 1..=3 {
         let request = message::Request { timeout_ms: 60_000, body: Some(get()) };
         let frame = message::Frame { call, body: Some(frame::Body::Request(request)) };
-        outgoing.send(message::Packet { frames: vec![frame] }.into()).await.unwrap();
+        outgoing
+            .send(message::Packet { log_sequence: 0, frames: vec![frame] }.into())
+            .await
+            .unwrap();
     }
     let a = process(0, 0, None).await;
     let peer = a.pool.address_peer(&b.address);

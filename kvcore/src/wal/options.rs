@@ -1,5 +1,8 @@
 //! How large the parts of the log may grow.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
 use crate::types::{Error, Kind, Result};
 
 const MIB: usize = 1 << 20;
@@ -28,6 +31,8 @@ pub struct Options {
     /// is beside what is alive, the more often that is written again: (live bytes) / (this) times for
     /// each byte of garbage. Less than two segments count as two. Default 1 GiB.
     pub garbage_bytes: u64,
+    /// Where the log publishes the sequence number after its last synced batch, before it acknowledges that batch.
+    pub sequence: Arc<AtomicU64>,
 }
 
 impl Default for Options {
@@ -38,6 +43,7 @@ impl Default for Options {
             cache_bytes: 64 * MIB,
             queue_bytes: 64 * MIB,
             batch_bytes: 4 * MIB,
+            sequence: Arc::default(),
             garbage_bytes: 1024 * MIB as u64,
         }
     }

@@ -16,6 +16,7 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use super::Shared;
@@ -77,6 +78,7 @@ struct Written {
 impl Writer {
     /// A writer that begins a fresh segment with its first batch.
     pub fn new(shared: Arc<Shared>, next_segment: u64, next_sequence: u64) -> Writer {
+        shared.options.sequence.store(next_sequence, Ordering::Release);
         Writer {
             shared,
             active: None,
@@ -204,6 +206,7 @@ impl Writer {
         active.offset += bytes;
         active.stamped = false;
         self.next_sequence += 1;
+        shared.options.sequence.store(self.next_sequence, Ordering::Release);
         shared.segments.set_rest(active.segment.size - active.offset);
         if !upkeep {
             shared.ledger.stir(bytes);

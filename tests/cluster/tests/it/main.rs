@@ -11,6 +11,7 @@ mod blind;
 mod bootstrap;
 mod clocks;
 mod commands;
+mod copies;
 mod counters;
 mod cut_off;
 mod damage;

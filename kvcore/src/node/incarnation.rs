@@ -1,0 +1,189 @@
+//! What a node does about [incarnations](crate::rpc::Incarnations): it stores those of its peers, stops when peers
+//! reject its own, and rejoins under a new id if its data directory is an old copy.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::core::Core;
+use super::departure::Departure;
+use super::directory::Directory;
+use super::founding::Seeker;
+use super::identity::Identity;
+use crate::raft::blocking;
+use crate::rpc::{self, PeerRecord, Pool, Rejection};
+use crate::types::config::NodeConfig;
+use crate::types::os::replace_file;
+use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
+
+const FILE: &str = "distkv-peers.json";
+/// How often the file is written while it changes.
+const SAVE: Duration = Duration::from_secs(10);
+const PERIOD: Duration = Duration::from_millis(500);
+/// How long a starting node waits for a member that does not answer.
+const DIAL: Duration = Duration::from_secs(1);
+/// How long a peer may keep its link to a crashed incarnation. Keepalive pings end it after 2 s.
+const STALE_LINK: Duration = Duration::from_secs(6);
+
+/// The stored records. Without them the node relies on what it sees from now on. Blocks.
+pub(super) fn load(dir: &Path) -> Vec<PeerRecord> {
+    let stored = std::fs::read(dir.join(FILE)).ok();
+    stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+}
+
+/// Stores the records if they differ from the file.
+pub(super) async fn save(core: &Core) {
+    let (state, storage) = (core.state(), core.storage.clone());
+    let mut records = core
+        .pool
+        .incarnations()
+        .records(|node| !state.founded() || state.members.contains_key(node));
+    records.retain(|record| record.node != core.node);
+    if records.is_empty() {
+        return;
+    }
+    let saved = blocking(move || {
+        let Some(dir) = storage.directory().filter(|dir| load(dir) != records) else {
+            return Ok(());
+        };
+        storage.check_in_place()?;
+        let bytes = serde_json::to_vec(&records).map_err(std::io::Error::from)?;
+        Ok(replace_file(&dir.join(FILE), &bytes)?)
+    });
+    if let Err(error) = saved.await {
+        tracing::debug!(%error, "peer records were not saved");
+    }
+}
+
+/// Gives all reachable members the chance to reject this process before it serves or votes.
+pub(super) async fn introduce(core: &Core) -> Option<Rejection> {
+    let (state, deadline) = (core.state(), Instant::now() + STALE_LINK);
+    loop {
+        let others = state.members.values().filter(|member| member.node != core.node);
+        futures::future::join_all(others.map(|member| async move {
+            if core.pool.address(member.node).is_none() {
+                core.pool.set_address(member.node, &member.address);
+            }
+            // Any answer, even a refusal to serve, shows that the peer has kept the link.
+            let peer = core.pool.node(member.node);
+            let answer = peer.call(rpc::message::Ping::default().into(), DIAL).await;
+            if peer.connected() && !answer.is_err_and(|error| error.kind() == Kind::Timeout) {
+                core.pool.incarnations().set_rejection(member.node, None);
+            }
+        }))
+        .await;
+        match core.pool.incarnations().rejection() {
+            Some(Rejection::Duplicate) if Instant::now() < deadline => {
+                tokio::time::sleep(PERIOD).await
+            }
+            rejection => return rejection,
+        }
+    }
+}
+
+/// Saves the records regularly, and stops the node if a member rejects it later. Runs until it is dropped.
+pub(super) async fn run(core: Arc<Core>) {
+    let saving = async {
+        loop {
+            tokio::time::sleep(SAVE).await;
+            save(&core).await;
+        }
+    };
+    let watching = async {
+        // Counted in periods, so that a pause of this process does not count.
+        let mut rejected = Duration::ZERO;
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            match core.pool.incarnations().rejection() {
+                None => rejected = Duration::ZERO,
+                Some(Rejection::Duplicate) if rejected < STALE_LINK => rejected += PERIOD,
+                Some(Rejection::RolledBack) => {
+                    break format!(
+                        "{}; restart the node to rebuild it",
+                        Rejection::RolledBack.error()
+                    );
+                }
+                Some(rejection) => break rejection.error().to_string(),
+            }
+        }
+    };
+    tokio::select! {
+        () = saving => {}
+        reason = watching => drop(core.departed.send_replace(Some(Departure::Damaged(reason)))),
+    }
+}
+
+/// A member that was started on an old copy of its data directory.
+pub(super) struct OldCopy {
+    node: NodeId,
+    cluster: ClusterId,
+    address: String,
+    peers: Vec<String>,
+}
+
+impl OldCopy {
+    /// # Errors
+    /// `InvalidArgument` for a duplicate; `Corruption` for a copy at another address, which is not meant to replace the member.
+    pub(super) fn of(core: &Core, rejection: Rejection) -> Result<OldCopy> {
+        let state = core.state();
+        if rejection == Rejection::Duplicate {
+            return Err(rejection.error().into_kind(Kind::InvalidArgument).with("node", core.node));
+        }
+        if let Some(member) =
+            state.members.get(&core.node).filter(|member| member.address != core.address)
+        {
+            let remedy =
+                "start it at the member's address to rebuild it, or use an empty directory";
+            return Err(Error::new(Kind::Corruption, format!("{}; {remedy}", rejection.error()))
+                .with("address", &member.address));
+        }
+        let others = state.members.keys().filter(|node| **node != core.node);
+        let peers = others.filter_map(|node| core.pool.address(*node)).collect();
+        Ok(OldCopy { node: core.node, cluster: core.cluster, address: core.address.clone(), peers })
+    }
+
+    /// Joins under a new id in the member's place, then sets the old files aside. The cluster accepts that only if every
+    /// group has a quorum without the member; until then nothing changes. Returns the configuration to start with.
+    pub(super) async fn replace(
+        self,
+        directory: Arc<Directory>,
+        config: NodeConfig,
+        seam: &Seam,
+        deadline: Instant,
+    ) -> Result<NodeConfig> {
+        tracing::warn!(node = %self.node, "{}; rejoining under a new id", Rejection::RolledBack.error());
+        if self.peers.is_empty() {
+            return Err(Rejection::RolledBack.error());
+        }
+        let config =
+            NodeConfig { join: self.peers, bootstrap: false, bootstrap_expect: None, ..config };
+        let identity = Identity::new(seam);
+        let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
+        let pool = Pool::new(client, None, &config.limits, seam.clone());
+        let seeker = Seeker {
+            node: identity.node,
+            address: &self.address,
+            config: &config,
+            pool: &pool,
+            seam,
+        };
+        let joined = seeker.find(deadline).await;
+        pool.close().await;
+        joined.map_err(|error| {
+let message = format!("the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
+                 or accept the loss of later writes by stopping all nodes and deleting their {FILE}");
+Error::new(error.kind(), message).because(error) })?;
+        blocking(move || {
+            directory.set_aside(self.node)?;
+            identity.save(directory.path())
+        })
+        .await?;
+        tracing::warn!(
+            "the old files are kept as *.old-{}; delete them once the cluster is healthy",
+            self.node
+        );
+        Ok(config)
+    }
+}
