@@ -5,6 +5,7 @@
 //! the staging until all are in.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -12,6 +13,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
 use openraft::storage::Snapshot;
+use parking_lot::Mutex;
 
 use super::ask::ask;
 use super::group::Raft;
@@ -22,14 +24,17 @@ use super::quiescence::Quiescence;
 use super::snapshot::SnapshotData;
 use super::staging::Staging;
 use super::types::{
-    Consensus, SnapshotMeta, StoredMembership, missing, position_from_wire, position_to_wire,
-    vote_from_wire, vote_to_wire,
+    Consensus, LogId, SnapshotMeta, StoredMembership, Vote, missing, position_from_wire,
+    position_to_wire, vote_from_wire, vote_to_wire,
 };
 use super::vote_hold::VoteHold;
 use crate::rpc::Answer;
 use crate::rpc::message::{self, reply, request};
 use crate::types::{Error, Kind, Result};
 use crate::wal::{Position, Record, Tag};
+
+/// How long a heartbeat waits for openraft's answer before it is acknowledged without it.
+const HEARTBEAT_WAIT: Duration = Duration::from_millis(2);
 
 /// The door of one replica.
 pub(super) struct Inbox {
@@ -40,6 +45,8 @@ pub(super) struct Inbox {
     lease: Lease,
     progress: Progress,
     vote_hold: VoteHold,
+    /// The vote and the last entry that openraft has acknowledged as durable.
+    durable: Arc<Mutex<Option<(Vote, LogId)>>>,
 }
 
 impl Inbox {
@@ -52,7 +59,16 @@ impl Inbox {
         progress: Progress,
         vote_hold: VoteHold,
     ) -> Inbox {
-        Inbox { tag, raft, staging, quiescence, lease, progress, vote_hold }
+        Inbox {
+            tag,
+            raft,
+            staging,
+            quiescence,
+            lease,
+            progress,
+            vote_hold,
+            durable: Arc::default(),
+        }
     }
 
     /// Takes one message; in order, as far as order matters.
@@ -78,13 +94,22 @@ impl Inbox {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let (quiescence, progress) = (self.quiescence.clone(), self.progress.clone());
+        let (vote, durable) = (request.vote, self.durable.clone());
+        let claims_nothing_new = request.entries.is_empty()
+            && durable.lock().is_some_and(|(known, upto)| known == vote && previous <= Some(upto));
+        let heartbeat = claims_nothing_new.then(|| self.raft.clone());
         let mut outcome = ask(&self.raft, |raft| async move { raft.append_entries(request).await });
         // The first poll puts the request into openraft's queue: here and now, hence in order.
         let early = (&mut outcome).now_or_never();
         Ok(Box::pin(async move {
-            let outcome = match early {
-                Some(outcome) => outcome,
-                None => outcome.await,
+            let outcome = match (early, heartbeat) {
+                (Some(outcome), _) => outcome,
+                (None, None) => outcome.await,
+                (None, Some(raft)) => tokio::select! {
+                    biased;
+                    outcome = outcome => outcome,
+                    true = still_follows(&raft, vote) => Ok(AppendEntriesResponse::Success),
+                },
             };
             let mut appended = message::Appended::default();
             let outcome = outcome.map_err(stopped)?;
@@ -94,6 +119,12 @@ impl Inbox {
             match outcome {
                 AppendEntriesResponse::Success => {
                     progress.note_appended();
+                    let mut durable = durable.lock();
+                    if let Some(last) = last
+                        && durable.is_none_or(|known| known < (vote, last))
+                    {
+                        *durable = Some((vote, last));
+                    }
                     appended.matched = last.as_ref().map(position_to_wire);
                 }
                 AppendEntriesResponse::PartialSuccess(matched) => {
@@ -117,13 +148,20 @@ impl Inbox {
             vote_from_wire(asked.vote.as_ref())?,
             asked.last.as_ref().map(position_from_wire),
         );
-        request.leadership_transfer = asked.transfer;
-        if let Some(vote) = self.quiescence.promised().filter(|_| !asked.transfer) {
+        // The target of a transfer campaigns in the term after that of the leader who chose it. So only a request for
+        // the term after ours comes from the leader that we follow, and may override that leader's lease.
+        let promised = self.quiescence.promised();
+        let followed = self.raft.metrics().borrow_watched().current_term;
+        let followed = followed.max(promised.map_or(0, |vote| vote.leader_id.term));
+        let transfer =
+            asked.transfer && followed.checked_add(1) == Some(request.vote.leader_id.term);
+        request.leadership_transfer = transfer;
+        if let Some(vote) = promised.filter(|_| !transfer) {
             let (vote, last) = (Some(vote_to_wire(&vote)), None);
             let voted = message::Voted { vote, granted: false, last };
             return Ok(Box::pin(std::future::ready(Ok(reply::Body::Voted(voted)))));
         }
-        let (vote_hold, transfer) = (self.vote_hold.clone(), asked.transfer);
+        let vote_hold = self.vote_hold.clone();
         vote_hold.check(transfer)?;
         let (pre, lease, term) = (asked.pre, self.lease.clone(), request.vote.leader_id.term);
         let voted = ask(&self.raft, |raft| async move {
@@ -179,10 +217,31 @@ impl Inbox {
             let installed =
                 ask(&raft, |raft| async move { raft.install_full_snapshot(vote, snapshot).await });
             let installed = installed.await.map_err(stopped)?;
+            // openraft skips a snapshot whose entries it already has, and answers before they are synced. An empty append
+            // waits for that.
+            let empty = AppendEntriesRequest {
+                vote,
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            };
+            ask(&raft, |raft| async move { raft.append_entries(empty).await })
+                .await
+                .map_err(stopped)?;
             let vote = Some(vote_to_wire(&installed.vote));
             Ok(reply::Body::SnapshotInstalled(message::SnapshotInstalled { vote }))
         }))
     }
+}
+
+/// Whether a heartbeat that is already in openraft's queue was accepted. openraft itself answers only when all earlier
+/// appends are synced, which would make every linearizable read wait for a slow disk. This query follows the heartbeat
+/// through the queue, so an unchanged vote means that the heartbeat has renewed the leader's lease.
+async fn still_follows(raft: &Raft, leader: Vote) -> bool {
+    tokio::time::sleep(HEARTBEAT_WAIT).await;
+    let vote =
+        ask(raft, |raft| async move { raft.with_raft_state(|state| *state.vote_ref()).await });
+    vote.await.is_ok_and(|vote| vote == leader)
 }
 
 fn stopped(error: impl std::error::Error + Send + Sync + 'static) -> Error {

@@ -154,6 +154,7 @@ async fn who_has_followed_a_leader_before_it_was_restarted_votes_for_no_other_at
     let (first, follower) = (leader(&sites).unwrap(), (leader(&sites).unwrap() + 1) % 3);
     eventually("it follows", || sites[follower].list().len() == 1).await;
     let from = sites[first].group().tag().replica;
+    let term = sites[first].group().leads_in().unwrap();
     sites[follower].stop().await;
     // It hears of nobody any more: what it refuses, it refuses by itself.
     for site in &sites {
@@ -169,7 +170,7 @@ async fn who_has_followed_a_leader_before_it_was_restarted_votes_for_no_other_at
             group: GROUP.number(),
             to: sites[follower].replica.0,
             vote: Some(crate::rpc::message::Vote {
-                term: 1_000_000,
+                term: term + 1,
                 replica: from.0 + 50,
                 committed: false,
             }),

@@ -38,5 +38,6 @@ mod removal;
 mod shutdown;
 mod snapshots;
 mod soak;
+mod stalled_disk;
 mod syncs;
 mod upgrade;

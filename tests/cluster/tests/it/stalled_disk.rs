@@ -1,0 +1,34 @@
+//! A disk that hangs delays only the calls that need it.
+
+use std::time::Duration;
+
+use cluster::{Cluster, Seat, Stage, eventually, patient};
+use kvcore::api::CallOptions;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn wait_stalled(seat: &Seat, calls: usize) {
+    eventually(TIMEOUT, "calls to reach the disk", || {
+        (seat.power().met() >= calls).then_some(()).ok_or(seat.power().met())
+    });
+}
+
+#[test]
+fn linearizable_reads_do_not_wait_for_log_syncs() {
+    let stage = Stage::new();
+    let cluster = Cluster::found(
+        (0..2).map(|nth| stage.seat(&format!("node-{nth}")).on_power()).collect(),
+        &["--partitions=1"],
+    );
+    cluster.wait_even(TIMEOUT);
+    let client = patient(&cluster.endpoints());
+    client.put("a".into(), "1".into(), CallOptions::default()).wait().unwrap();
+    let follower = cluster.seats.iter().find(|seat| seat.status().unwrap().leaders == 0).unwrap();
+    follower.power().rule(&["stall sync /data/log/*.log"]);
+    let put = client.put("b".into(), "2".into(), CallOptions::default());
+    wait_stalled(follower, 1);
+    assert!(client.get("a".into(), CallOptions::default()).wait().unwrap().is_some());
+    assert!(!put.is_ready());
+    follower.power().rule(&[]);
+    put.wait().unwrap();
+}
