@@ -105,8 +105,13 @@ impl Router {
             let picture = self.0.picture.read();
             picture.leaders.get(usize::from(partition.0)).copied().flatten()
         };
-        match leader {
-            Some(node) => self.0.pool.node(node),
+        match leader.map(|node| self.0.pool.node(node)) {
+            // Another node may still reach it, and passes the call on.
+            Some(peer) if peer.is_down() => {
+                peer.dial();
+                self.anybody()
+            }
+            Some(peer) => peer,
             None => self.anybody(),
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
@@ -139,10 +140,31 @@ impl Handler for Handlers {
         self.dispatch(core, caller, request, timeout)
             .unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
     }
+
+    fn relay(
+        &self,
+        caller: &Caller,
+        to: NodeId,
+        request: request::Body,
+        timeout: Duration,
+    ) -> Result<Answer> {
+        let no_route = || Error::new(Kind::Unavailable, "no route to the node").with("node", to);
+        let core = self.core.read().clone().ok_or_else(no_route)?;
+        // The destination takes this node for the caller, so the caller is checked here.
+        check_member(core.cluster, &core.state().removed, caller)
+            .map_err(|error| no_route().because(error))?;
+        let peer = core.pool.node(to);
+        // One relay at most.
+        if !peer.connected() {
+            return Err(no_route());
+        }
+        Ok(Box::pin(peer.call(request, timeout).map_err(operations::ending)))
+    }
 }
 
 fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
     let own = vitals::own(core);
+    let reachable = core.reachable();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     message::Pong {
         full: own.full,
@@ -154,6 +176,14 @@ fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
         sizes: if ping.sizes { vitals::led(core) } else { Vec::new() },
         ready: vitals::ready(core, &ping.heirs),
         supported_level: level::SUPPORTED.into(),
+        relays: true,
+        unlinked: core
+            .state()
+            .members
+            .keys()
+            .filter(|node| !reachable.contains(node))
+            .map(|node| node.0)
+            .collect(),
     }
 }
 

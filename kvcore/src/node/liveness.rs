@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
 use super::core::Core;
 use super::departure::Departure;
 use super::vitals::Vitals;
@@ -17,8 +20,6 @@ use crate::types::NodeId;
 
 /// How often members without a link are dialled.
 const PERIOD: Duration = Duration::from_millis(500);
-/// How long one dial may take.
-const DIAL: Duration = Duration::from_secs(1);
 /// How long a change of address may take to be decided.
 const DECIDE: Duration = Duration::from_secs(2);
 /// How long a member may take to say how it is.
@@ -28,6 +29,7 @@ const PING: Duration = Duration::from_secs(1);
 pub(super) async fn run(core: Arc<Core>) {
     let mut told = BTreeMap::<NodeId, String>::new();
     let mut watch = core.metadata.watch();
+    let mut links = core.pool.linked();
     loop {
         let state = core.state();
         for member in state.members.values().filter(|member| member.node != core.node) {
@@ -40,15 +42,7 @@ pub(super) async fn run(core: Arc<Core>) {
         }
         let linked = core.reachable();
         let missing = state.members.keys().filter(|node| !linked.contains(node));
-        let dials = missing.map(|node| {
-            let peer = core.pool.node(*node);
-            async move { peer.connect(DIAL).await }
-        });
-        for dialled in futures::future::join_all(dials).await {
-            if let Err(error) = dialled {
-                tracing::debug!(%error, "member cannot be reached");
-            }
-        }
+        missing.for_each(|node| core.pool.node(*node).dial());
         ask(&core).await;
         core.storage.staging().set_rate(core.move_rate());
         let moved = state.members.get(&core.node).is_some_and(|me| me.address != core.address);
@@ -59,7 +53,11 @@ pub(super) async fn run(core: Arc<Core>) {
             }
         }
         // The map is watched only for being newer; a closed watch ends with the node.
-        drop(tokio::time::timeout(PERIOD, watch.changed()).await);
+        tokio::select! {
+            _ = watch.changed() => {}
+            _ = links.changed() => {}
+            () = tokio::time::sleep(PERIOD) => {}
+        }
     }
 }
 
@@ -72,7 +70,15 @@ async fn ask(core: &Core) {
         let answer = core.pool.node(*node).call(ping, PING);
         async move { (*node, answer.await) }
     });
-    for (node, answer) in futures::future::join_all(asked).await {
+    let mut answers: FuturesUnordered<_> = asked.collect();
+    while let Some((node, answer)) = answers.next().await {
+        let unlinked = match &answer {
+            Ok(reply::Body::Pong(pong)) if pong.relays => {
+                Some(pong.unlinked.iter().copied().map(NodeId).collect())
+            }
+            _ => None,
+        };
+        core.pool.set_relay(node, unlinked);
         if let Ok(reply::Body::Pong(pong)) = answer {
             core.vitals.lock().insert(node, Vitals::from(&pong));
             core.pool.incarnations().set_rejection(node, None);

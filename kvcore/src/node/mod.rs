@@ -29,6 +29,8 @@
 
 mod administration;
 mod berths;
+mod catch_up;
+mod check_quorum;
 mod core;
 mod damage;
 mod departure;

@@ -172,7 +172,7 @@ pub(super) async fn run(
 }
 
 /// That this node is about to end, and has passed nothing on, is its own affair: another one may answer.
-fn ending(error: Error) -> Error {
+pub(super) fn ending(error: Error) -> Error {
     match error.kind() {
         Kind::Closed => error.into_kind(Kind::Unavailable),
         _ => error,

@@ -25,6 +25,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 const DECIDE: Duration = Duration::from_secs(5);
 /// How long the node that a move leads to may be gone, or full, before the move is given up.
 const ABORT: Duration = Duration::from_secs(10);
+/// How long a node gets no new replica after a move to it was abandoned.
+const BACKOFF: Duration = Duration::from_secs(30);
 /// How long it is remembered how large the partitions are.
 const SIZES: Duration = Duration::from_secs(5);
 
@@ -55,6 +57,10 @@ struct Rebalancer {
     /// Whether it was told that too many went silent at once.
     spared: bool,
     sizes: Option<(Instant, BTreeMap<PartitionId, u64>)>,
+    /// The targets of the moves in flight at the last look.
+    targets: BTreeMap<PartitionId, NodeId>,
+    /// When a move to a node that is up and has space was last abandoned.
+    abandoned: BTreeMap<NodeId, Instant>,
 }
 
 impl Rebalancer {
@@ -112,7 +118,7 @@ impl Rebalancer {
     /// Gives up the moves to nodes that have been gone or full for long, or are gone for ever, and those that would
     /// leave a partition with too few others: something else may be possible. Those that are bound are their groups'
     /// affair.
-    async fn abort_hopeless(&self, core: &Core) -> Result<()> {
+    async fn abort_hopeless(&mut self, core: &Core) -> Result<()> {
         let state = core.state();
         let long = |since: &Instant| since.elapsed() > ABORT;
         let there = |node: &NodeId| !self.silent.get(node).is_some_and(long);
@@ -128,6 +134,7 @@ impl Rebalancer {
             let stuck =
                 decides(&state, partition, &there) && !arrives(&state, partition, None, &there);
             if hopeless || stuck {
+                self.targets.remove(&partition);
                 core.decide(&Change::AbortMove { partition, step }, DECIDE).await?;
                 tracing::warn!(%partition, ?step, "gave up a move: the nodes for it are gone or full");
             }
@@ -141,6 +148,7 @@ impl Rebalancer {
         if !state.founded() || self.balanced == Some(state.epoch()) {
             return Ok(());
         }
+        self.note_abandoned(&state);
         let proposal = propose(state.clone()).await?;
         let mut waiting = !state.moves.is_empty();
         if !proposal.steps.is_empty() {
@@ -162,10 +170,27 @@ impl Rebalancer {
         Ok(())
     }
 
+    fn note_abandoned(&mut self, state: &State) {
+        let targets =
+            state.moves.iter().filter_map(|(partition, step)| Some((*partition, step.add?.node)));
+        for (partition, node) in std::mem::replace(&mut self.targets, targets.collect()) {
+            if state.hosted(partition, node).is_none()
+                && !self.silent.contains_key(&node)
+                && !self.full.contains_key(&node)
+            {
+                self.abandoned.insert(node, Instant::now());
+            }
+        }
+    }
+
     async fn begin(&mut self, core: &Core, state: &State, proposal: &Proposal) -> Result<()> {
         let reachable = core.reachable();
         let sizes = self.sizes(core).await;
-        let mut berths = Berths::new(state, &reachable, &rooms(core), sizes);
+        // Like a full node, so that a missing replica goes elsewhere.
+        self.abandoned.retain(|_, since| since.elapsed() < BACKOFF);
+        let mut rooms = rooms(core);
+        rooms.extend(self.abandoned.keys().map(|node| (*node, FULL)));
+        let mut berths = Berths::new(state, &reachable, &rooms, sizes);
         let mut begun: BTreeSet<PartitionId> = state.moves.keys().copied().collect();
         for step in &proposal.steps {
             let partition = step.partition;

@@ -24,7 +24,8 @@ use super::incarnation::{self, OldCopy};
 use super::reads::LongReads;
 use super::storage::Storage;
 use super::{
-    departure, liveness, mover, quiescence, rebalancer, space, succession, trimmer, upkeep, vitals,
+    catch_up, check_quorum, departure, liveness, mover, quiescence, rebalancer, space, succession,
+    trimmer, upkeep, vitals,
 };
 use crate::metadata::{Metadata, MetadataOptions};
 use crate::raft::blocking;
@@ -120,6 +121,8 @@ impl Node {
         tasks.spawn(rebalancer::run(core.clone()));
         tasks.spawn(succession::run(core.clone()));
         tasks.spawn(quiescence::run(core.clone()));
+        tasks.spawn(check_quorum::run(core.clone()));
+        tasks.spawn(catch_up::run(core.clone()));
         tasks.spawn(vitals::run(core.clone()));
         tasks.spawn(departure::run(core.clone(), self.handlers.0.clone()));
         tasks.spawn(incarnation::run(core.clone()));

@@ -57,6 +57,13 @@ impl Group {
         replicas.iter().filter(there).count() * 2 > replicas.len()
     }
 
+    /// How many entries a replica lacks, if the leader here knows.
+    pub fn lag_of(&self, replica: ReplicaId) -> Option<u64> {
+        let metrics = self.metrics.borrow_watched();
+        let matched = metrics.replication.as_ref()?.get(&replica.0)?.as_ref()?;
+        Some(metrics.last_log_index?.saturating_sub(matched.index))
+    }
+
     /// Lets a replica listen, so that it can catch up.
     ///
     /// # Errors

@@ -53,6 +53,7 @@ mod network;
 mod pace;
 mod progress;
 mod quiescence;
+mod quorum;
 mod reading;
 mod snapshot;
 pub mod staging;

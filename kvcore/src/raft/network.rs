@@ -231,7 +231,9 @@ impl Target {
             return Err(Error::internal("a snapshot that arrived cannot be sent on"));
         };
         // It costs too much to be made for one that is not there.
-        self.peer.connect(CONNECT).await?;
+        if !self.peer.is_relayed() {
+            self.peer.connect(CONNECT).await?;
+        }
         // The log from here on is what the replica needs next.
         let _pin = snapshot.meta.last_log_id.map(|id| self.pins.hold(self.to, id.index));
         let outgoing = Arc::new(self.staging.send(self.group)?);

@@ -106,7 +106,12 @@ impl Quiescence {
 
     /// Whether all others have agreed to something that they were asked within that time.
     pub(super) fn agreed_within(&self, time: Duration) -> bool {
-        self.state.lock().agreed.is_some_and(|asked| asked.elapsed() <= time)
+        self.agreed_age().is_some_and(|age| age <= time)
+    }
+
+    /// How long ago all others were asked what they last agreed to.
+    pub(super) fn agreed_age(&self) -> Option<Duration> {
+        self.state.lock().agreed.map(|asked| asked.elapsed())
     }
 
     /// Has the clock go on if it stands still in such a way.

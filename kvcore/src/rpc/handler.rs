@@ -36,6 +36,20 @@ pub trait Handler: Send + Sync + 'static {
     /// other requests. It is dropped when `timeout` (how long the caller waits) is over or the link
     /// is lost, so it must be safe to drop at any await. A panic is answered with `Internal`.
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer;
+
+    /// Passes a request on to a node that the caller has no link to. Called in order, like [`handle`](Handler::handle).
+    ///
+    /// # Errors
+    /// Why it was not passed on.
+    fn relay(
+        &self,
+        _caller: &Caller,
+        _to: NodeId,
+        _request: request::Body,
+        _timeout: Duration,
+    ) -> Result<Answer> {
+        Err(Error::new(Kind::Unavailable, "this process relays no requests"))
+    }
 }
 
 /// Has the handler answer, held to the timeout, with a panic made into an error.

@@ -16,7 +16,7 @@ use super::handler::Caller;
 use super::message::{Cancel, Frame, Packet, Reply, Request, frame, reply, request};
 use super::queue::{Lane, Parcel, Queue, Refusal};
 use super::serving::{Permit, Serving};
-use crate::types::{Error, Kind, Result, limits};
+use crate::types::{Error, Kind, NodeId, Result, limits};
 
 /// About the most that is put into one packet; a larger frame goes alone.
 const PACKET_BYTES: usize = 256 * 1024;
@@ -95,12 +95,23 @@ impl Link {
         body: request::Body,
         timeout: Duration,
     ) -> Result<Pending> {
+        self.start_to(None, body, timeout)
+    }
+
+    /// As [`start`](Link::start). With `relay_to`, the other side passes the request on to that node.
+    pub(super) fn start_to(
+        self: &Arc<Link>,
+        relay_to: Option<NodeId>,
+        body: request::Body,
+        timeout: Duration,
+    ) -> Result<Pending> {
         let timeout = timeout.min(LONGEST_WAIT);
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
         let lane = Lane::of_request(&body);
         // What replicas say to each other counts, whether or not anybody waits for the answer.
         let tell = matches!(body, request::Body::Execute(_));
-        let request = Request { timeout_ms, body: Some(body) };
+        let request =
+            Request { relay_to: relay_to.map_or(0, |node| node.0), timeout_ms, body: Some(body) };
         let bytes = request.encoded_len();
         if bytes > limits::MESSAGE_BYTES {
             return Err(Error::new(Kind::TooLarge, "request is too large")

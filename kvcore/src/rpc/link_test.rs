@@ -50,7 +50,10 @@ fn packet(call: u64, body: frame::Body) -> Packet {
 }
 
 fn ask(call: u64, body: impl Into<request::Body>) -> Packet {
-    packet(call, frame::Body::Request(Request { timeout_ms: 60_000, body: Some(body.into()) }))
+    packet(
+        call,
+        frame::Body::Request(Request { relay_to: 0, timeout_ms: 60_000, body: Some(body.into()) }),
+    )
 }
 
 #[tokio::test]
@@ -104,7 +107,7 @@ async fn one_who_asks_and_never_reads_is_dropped() {
     let flood = async {
         for call in 0.. {
             // Of no known kind, so each is refused.
-            let body = frame::Body::Request(Request { timeout_ms: 1, body: None });
+            let body = frame::Body::Request(Request { relay_to: 0, timeout_ms: 1, body: None });
             if sender.send(packet(call, body)).await.is_err() {
                 break;
             }

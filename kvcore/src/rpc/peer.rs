@@ -9,7 +9,7 @@ use super::handler::{Caller, Handler, answer};
 use super::message::{reply, request};
 use super::pool::Inner;
 use super::slots::Target;
-use crate::types::Result;
+use crate::types::{NodeId, Result};
 
 /// One process to call: a node by its id, whoever answers at an address, or this process itself.
 /// Cheap to clone; every clone may be used from any thread.
@@ -58,8 +58,17 @@ impl Peer {
                 Either::Left(answer(handler.as_ref(), caller, request, timeout))
             }
             Way::Remote { pool, target } => {
-                let link = pool.link(&target.carrying(&request));
-                match link.and_then(|link| link.start(request, timeout)) {
+                // A ping asks about the link itself.
+                let relay = self.relay().filter(|_| !matches!(request, request::Body::Ping(_)));
+                let started = match relay {
+                    None => pool
+                        .link(&target.carrying(&request))
+                        .and_then(|link| link.start(request, timeout)),
+                    Some((via, to)) => pool
+                        .link(&Target::Node(via).carrying(&request))
+                        .and_then(|link| link.start_to(Some(to), request, timeout)),
+                };
+                match started {
                     Ok(pending) => Either::Right(Either::Left(pending.finish())),
                     Err(error) => Either::Right(Either::Right(future::ready(Err(error)))),
                 }
@@ -70,6 +79,22 @@ impl Peer {
     /// Whether there is a live link.
     pub fn connected(&self) -> bool {
         self.caller().is_some()
+    }
+
+    /// Whether the link was lost or could not be opened, and has not come back.
+    pub fn is_down(&self) -> bool {
+        matches!(&self.0, Way::Remote { pool, target } if pool.slots.lock().is_down(target))
+    }
+
+    /// Whether calls go through another node, because the link is down.
+    pub fn is_relayed(&self) -> bool {
+        self.relay().is_some()
+    }
+
+    /// The relay and the destination.
+    fn relay(&self) -> Option<(NodeId, NodeId)> {
+        let Way::Remote { pool, target: Target::Node(node) } = &self.0 else { return None };
+        Some((pool.slots.lock().relay_for(*node)?, *node))
     }
 
     /// Who is on the other side of the live link, if there is one.

@@ -59,7 +59,7 @@ pub(super) struct Inner {
     names: grpc::Names,
     budgets: Budgets,
     runtime: Option<Handle>,
-    slots: Mutex<Slots>,
+    pub(super) slots: Mutex<Slots>,
     linked: watch::Sender<BTreeSet<NodeId>>,
     stop: watch::Sender<bool>,
     tasks: Mutex<Option<JoinSet<()>>>,
@@ -184,6 +184,15 @@ impl Pool {
     /// The nodes with a live link, now and as it changes.
     pub fn linked(&self) -> watch::Receiver<BTreeSet<NodeId>> {
         self.0.linked.subscribe()
+    }
+
+    /// Records that a node relays to all members but the `unlinked`; `None` if it does not relay.
+    pub fn set_relay(&self, relay: NodeId, unlinked: Option<BTreeSet<NodeId>>) {
+        let relays = &mut self.0.slots.lock().relays;
+        match unlinked {
+            Some(unlinked) => relays.insert(relay, unlinked),
+            None => relays.remove(&relay),
+        };
     }
 
     /// Accepts links on this listener until the pool is closed, and plain calls if there is a front for them.

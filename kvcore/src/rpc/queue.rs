@@ -240,7 +240,7 @@ mod tests {
     use crate::rpc::message::{Frame, Ping, Request, SnapshotChunk, frame};
 
     fn frame(call: u64, body: impl Into<request::Body>) -> Frame {
-        let request = Request { timeout_ms: 1, body: Some(body.into()) };
+        let request = Request { relay_to: 0, timeout_ms: 1, body: Some(body.into()) };
         Frame { call, body: Some(frame::Body::Request(request)) }
     }
 

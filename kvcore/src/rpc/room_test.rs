@@ -89,7 +89,7 @@ async fn answers_that_nobody_reads_keep_their_room() {
     hello::send(&mut outgoing, frame::Body::Hello(ours)).await.unwrap();
     hello::receive(&mut incoming).await.unwrap();
     for call in 1..=3 {
-        let request = message::Request { timeout_ms: 60_000, body: Some(get()) };
+        let request = message::Request { relay_to: 0, timeout_ms: 60_000, body: Some(get()) };
         let frame = message::Frame { call, body: Some(frame::Body::Request(request)) };
         outgoing
             .send(message::Packet { log_sequence: 0, frames: vec![frame] }.into())

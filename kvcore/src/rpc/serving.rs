@@ -4,11 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::Either;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::activity::Active;
+use super::convert;
 use super::handler::{Caller, Handler, answer};
 use super::link::{LONGEST_WAIT, Link};
 use super::message::{Execute, Request, execute, request};
@@ -148,7 +150,10 @@ impl Serving {
             Error::new(Kind::Unsupported, "this process does not answer requests")
         })?;
         let permit = self.permit(&body, bytes)?;
-        let answer = answer(handler.as_ref(), &self.caller, body, timeout);
+        let answer = match convert::node_id(request.relay_to) {
+            None => Either::Left(answer(handler.as_ref(), &self.caller, body, timeout)),
+            Some(to) => Either::Right(handler.relay(&self.caller, to, body, timeout)?),
+        };
         let link = Arc::clone(&self.link);
         let task = self.tasks.spawn(async move {
             let result = answer.await;

@@ -1,6 +1,6 @@
 //! Which link leads where: the state of each process that was ever called or that has called.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,6 +101,8 @@ impl Slot {
 pub(super) struct Slots {
     slots: HashMap<Target, Slot>,
     addresses: HashMap<NodeId, Arc<str>>,
+    /// The nodes that relay requests, each with the members that it has no link to.
+    pub(super) relays: BTreeMap<NodeId, BTreeSet<NodeId>>,
     closed: bool,
 }
 
@@ -144,6 +146,22 @@ impl Slots {
     /// The open link that a call would take.
     pub(super) fn current(&self, target: &Target) -> Option<&Arc<Link>> {
         self.slots.get(target)?.open.first()
+    }
+
+    /// Whether the link to a target was lost or could not be opened.
+    pub(super) fn is_down(&self, target: &Target) -> bool {
+        self.slots.get(target).is_some_and(|slot| slot.down)
+    }
+
+    /// A linked node that can relay to a node whose own link is down. Always the first, so that calls stay in order.
+    pub(super) fn relay_for(&self, node: NodeId) -> Option<NodeId> {
+        if self.relays.is_empty() || !self.is_down(&Target::Node(node)) {
+            return None;
+        }
+        let usable = self.relays.iter().find(|(relay, unlinked)| {
+            !unlinked.contains(&node) && self.current(&Target::Node(**relay)).is_some()
+        });
+        usable.map(|(relay, _)| *relay)
     }
 
     /// Puts an open link where calls find it: at the target it was dialed for, if it was dialed, and

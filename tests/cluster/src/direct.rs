@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use kvcore::api::{Bytes, Consistency, Entry, Error, Limits, NodeId, PartitionId, Result};
+use kvcore::api::{Bytes, Consistency, Entry, Limits, NodeId, PartitionId, Result};
 use kvcore::client::{Client, Way};
-use kvcore::rpc::message::{Route, reply, request};
+use kvcore::rpc::message::{Route, Routes};
 use kvcore::rpc::{Identity, Peer, Pool};
 use kvcore::types::{Clock, Entropy, Freshness, Seam};
 use tokio::runtime::{Builder, Runtime};
@@ -40,13 +40,17 @@ impl Direct {
         Direct { runtime, pool, peer, client }
     }
 
+    /// Who holds and leads each partition, according to the node.
+    ///
+    /// # Errors
+    /// Those of the call.
+    pub fn routes(&self) -> Result<Routes> {
+        self.runtime.block_on(self.peer.call(Route {}.into(), ROUTES))?.try_into()
+    }
+
     /// The partitions that the node, which has this id, says it leads itself.
     pub(crate) fn led(&self, node: NodeId) -> Result<BTreeSet<PartitionId>> {
-        let route = request::Body::Route(Route {});
-        let answer = self.runtime.block_on(self.peer.call(route, ROUTES));
-        let reply::Body::Routes(routes) = answer? else {
-            return Err(Error::internal("a question for routes was answered with something else"));
-        };
+        let routes = self.routes()?;
         let led =
             (0..).map(PartitionId).zip(routes.leaders).filter(|(_, leader)| *leader == node.0);
         Ok(led.map(|(partition, _)| partition).collect())

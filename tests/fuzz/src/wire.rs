@@ -43,7 +43,7 @@ pub fn wire(input: &[u8]) {
     let calls = packet.frames.iter().map(|frame| frame.call);
     let free = (1..).find(|call| !calls.clone().any(|taken| taken == *call)).unwrap();
     let ends = packet.frames.iter().any(|frame| matches!(frame.body, Some(frame::Body::Hello(_))));
-    let ping = Request { timeout_ms: 60_000, body: Some(Ping::default().into()) };
+    let ping = Request { relay_to: 0, timeout_ms: 60_000, body: Some(Ping::default().into()) };
     let last = Frame { call: free, body: Some(frame::Body::Request(ping)) };
     let answer = fuzzing::carry(Arc::new(Reader), vec![packet], last).unwrap();
     let expected = frame::Body::Reply(Reply { body: Some(Pong::default().into()) });

@@ -10,6 +10,7 @@
 mod callers;
 mod checks;
 mod machine;
+mod partial;
 mod runs;
 mod seats;
 mod story;

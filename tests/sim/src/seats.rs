@@ -31,6 +31,8 @@ pub struct Seat {
     life: Arc<Mutex<Life>>,
     /// Whether there is to be a node.
     pub taken: bool,
+    /// Set on the nodes that create the cluster.
+    pub bootstrap_expect: Option<u16>,
     /// Draws the election timeout of each start; without it the default holds.
     timeouts: Option<StdRng>,
 }
@@ -48,7 +50,13 @@ pub fn data_dir(host: HostId) -> String {
 impl Seat {
     pub fn new(host: HostId, timeouts_seed: Option<u64>) -> Seat {
         let timeouts = timeouts_seed.map(|seed| StdRng::seed_from_u64(seed << 8 | host as u64));
-        Seat { host, life: Arc::new(Mutex::new(Life::Down)), taken: false, timeouts }
+        Seat {
+            host,
+            life: Arc::new(Mutex::new(Life::Down)),
+            taken: false,
+            bootstrap_expect: None,
+            timeouts,
+        }
     }
 
     pub fn host(&self) -> HostId {
@@ -69,6 +77,7 @@ impl Seat {
             listen: address(self.host),
             data_dir: Some(data_dir(self.host).into()),
             join: join.map(|other| address(*other)).collect(),
+            bootstrap_expect: self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into()),
             founding: Founding { partitions: Some(PARTITIONS), ..Founding::default() },
             storage: StorageConfig {
                 memory_limit: 16 * MIB,

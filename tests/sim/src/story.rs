@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::Options;
 use crate::callers::{Callers, Seen, connect, keys, number};
-use crate::checks;
 use crate::machine::{self, HostId};
 use crate::seats::{PARTITIONS, Seat, address};
 use crate::trouble::Trouble;
+use crate::{checks, partial};
 
 /// For how long there is trouble.
 const TROUBLE: Duration = Duration::from_secs(30);
@@ -57,9 +57,11 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let mut seats: Vec<Seat> =
         (1..=HOSTS).map(|host| Seat::new(host, options.mixed_timeouts.then_some(seed))).collect();
     let hosts: Vec<HostId> = seats.iter().map(Seat::host).collect();
-    seats[0].start(&[]);
+    for seat in &mut seats[..3] {
+        seat.bootstrap_expect = Some(3);
+        seat.start(&hosts[..3]);
+    }
     wait(RECOVERY, || seats[0].node().map(drop).ok_or_else(|| "nothing is founded".into()))?;
-    seats[1..3].iter_mut().for_each(|seat| seat.start(&hosts[..3]));
     let endpoints: Vec<String> = hosts.iter().map(|host| address(*host)).collect();
     let client = connect(&endpoints.join(","));
     wait(RECOVERY, || whole(&seats, &client))?;
@@ -75,6 +77,13 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let recovered = wait(RECOVERY, || {
         trouble.end(&mut seats);
         whole(&seats, &client)
+    });
+    let recovered = recovered.and_then(|()| {
+        if options.quiet {
+            return Ok(());
+        }
+        partial::check(seed, &seats, partial::LIMIT * if options.mixed_timeouts { 3 } else { 1 })?;
+        wait(RECOVERY, || whole(&seats, &client))
     });
     let mut seen = callers.end();
     told.operations = seen.len();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kvcore::api::{CallOptions, Client, Error, Kind as Code, PartitionId};
 use rand::rngs::SmallRng;
+use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::machine::{self, Faults, HostId, Link};
@@ -47,6 +48,8 @@ enum Kind {
     FullDisk,
     FlippedBit,
     LostDisk,
+    OldCopy,
+    CutLink,
     WrongCalendar,
     Join,
     Leave,
@@ -55,7 +58,7 @@ enum Kind {
 
 const CHANGES: [Kind; 3] = [Kind::Join, Kind::Leave, Kind::Transfer];
 
-const KINDS: [Kind; 17] = [
+const KINDS: [Kind; 19] = [
     Kind::Kill,
     Kind::PowerCut,
     Kind::TornWrites,
@@ -72,6 +75,8 @@ const KINDS: [Kind; 17] = [
     Kind::FullDisk,
     Kind::FlippedBit,
     Kind::LostDisk,
+    Kind::OldCopy,
+    Kind::CutLink,
     Kind::WrongCalendar,
 ];
 
@@ -248,7 +253,7 @@ impl Trouble {
                 Some(Some(Cure::Disk(host)))
             }
             // What is lost with these is lost for good, so all else must be there.
-            Kind::FlippedBit | Kind::LostDisk
+            Kind::FlippedBit | Kind::LostDisk | Kind::OldCopy
                 // Only then does every node answer.
                 if taken(seats) < FEWEST
                     || !self.cures.is_empty()
@@ -269,6 +274,23 @@ impl Trouble {
                 seats[number].wipe();
                 start(seats, number);
                 Some(None)
+            }
+            Kind::OldCopy => {
+                let copy = machine::copy_disk(host);
+                thread::sleep(self.draw(&LASTS));
+                seats[number].kill();
+                machine::restore_disk(host, copy);
+                start(seats, number);
+                // A peer that crashes can forget what it saw in its last seconds.
+                thread::sleep(Duration::from_secs(1));
+                Some(None)
+            }
+            Kind::CutLink => {
+                let others = seats.iter().filter(|seat| seat.taken && seat.host() != host);
+                let other = others.choose(&mut self.random)?.host();
+                machine::link(host, other, Link::cut());
+                machine::link(other, host, Link::cut());
+                Some(Some(Cure::Links))
             }
             Kind::WrongCalendar => {
                 machine::set_calendar(host, self.random.random_range(-WRONG..=WRONG));

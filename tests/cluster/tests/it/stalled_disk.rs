@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::{Cluster, Seat, Stage, eventually, patient};
-use kvcore::api::CallOptions;
+use kvcore::api::{CallOptions, Retune};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -31,4 +31,26 @@ fn linearizable_reads_do_not_wait_for_log_syncs() {
     assert!(!put.is_ready());
     follower.power().rule(&[]);
     put.wait().unwrap();
+}
+
+#[test]
+#[ignore = "long: make test-full"]
+fn a_move_to_a_node_that_cannot_catch_up_is_abandoned() {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 3, &["--partitions=4", "--replication-factor=4"]);
+    cluster.tune(Retune {
+        paused: Some(true),
+        dead_node_timeout_ms: Some(10_000),
+        ..Retune::default()
+    });
+    cluster.add(stage.seat("target").on_power(), &[]);
+    cluster.seats[3].power().rule(&["stall sync /data/log/*"]);
+    cluster.tune(Retune { paused: Some(false), ..Retune::default() });
+    eventually(TIMEOUT, "the move to be abandoned", || {
+        let logged = cluster.seats.iter().any(|seat| seat.stderr().contains("abandoned a move"));
+        let status = cluster.seats[0].status()?;
+        (logged && status.moves == 0).then_some(()).ok_or(format!("{status:?}"))
+    });
+    cluster.seats[3].power().rule(&[]);
+    cluster.wait_even(TIMEOUT);
 }

@@ -37,19 +37,21 @@ impl Default for Faults {
 }
 
 /// A disk, and all that is on it.
-pub(super) struct Disk {
+#[derive(Clone)]
+pub struct Disk {
     nodes: BTreeMap<u64, Node>,
     made: u64,
     capacity: u64,
     pub(super) faults: Faults,
 }
 
+#[derive(Clone)]
 enum Node {
     File(File),
     Folder(Folder),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct File {
     size: u64,
     /// What is not there is zeroes.
@@ -59,13 +61,14 @@ struct File {
     stale: BTreeMap<u64, Stale>,
 }
 
+#[derive(Clone)]
 struct Stale {
     written: Option<Page>,
     /// A sync has failed: the page counts as clean, and is written only when it is changed again.
     given_up: bool,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Folder {
     names: BTreeMap<String, u64>,
     written: BTreeMap<String, u64>,

@@ -148,6 +148,16 @@ pub fn wipe(host: HostId) {
     with(|machine| machine.disks[host] = Disk::default());
 }
 
+/// A copy of a host's disk.
+pub fn copy_disk(host: HostId) -> Disk {
+    with(|machine| machine.disks[host].clone())
+}
+
+/// Puts a copy in the place of a host's disk.
+pub fn restore_disk(host: HostId, copy: Disk) {
+    with(|machine| machine.disks[host] = copy);
+}
+
 /// All ways are fast and all disks are as they should be again.
 pub fn heal() {
     with(|machine| {

@@ -1,0 +1,44 @@
+//! Whether a group has a leader that a quorum answers, and how a leader without one steps down (CheckQuorum).
+
+use std::time::Duration;
+
+use openraft::Instant;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteRequest;
+
+use super::ask::ask;
+use super::group::Group;
+use super::types::{Vote, log_id};
+use crate::types::Result;
+
+/// No replica has this id.
+const NOBODY: u64 = 0;
+
+impl Group {
+    /// How long ago the leader here sent what a quorum has last answered; `None` if none has in this term.
+    pub fn quorum_age(&self) -> Option<Duration> {
+        let agreed = self.quiescence.agreed_age();
+        let metrics = self.metrics.borrow_watched();
+        let alone = metrics.membership_config.voter_ids().all(|id| id == metrics.id);
+        if alone {
+            return Some(Duration::ZERO);
+        }
+        metrics
+            .last_quorum_acked
+            .as_ref()
+            .map(|at| at.elapsed().min(agreed.unwrap_or(Duration::MAX)))
+    }
+
+    /// Ends this replica's leadership of that term, unless a quorum has answered meanwhile; whether it did. openraft has
+    /// no call for that, so the replica votes for nobody in the next term.
+    ///
+    /// # Errors
+    /// `Internal` if the replica has stopped.
+    pub async fn step_down(&self, term: u64) -> Result<bool> {
+        let request =
+            VoteRequest::new(Vote::new(term + 1, NOBODY), self.log.state().last.map(log_id));
+        let voted = ask(&self.raft, |raft| async move { raft.vote(request).await }).await;
+        self.wake();
+        Ok(voted.map_err(|fatal| self.stopped(fatal))?.vote_granted)
+    }
+}

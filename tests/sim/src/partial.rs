@@ -1,0 +1,71 @@
+//! Partial network failures, checked while they last: a partition must serve through every node that has links to a
+//! quorum of its replicas.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use kvcore::api::{CallOptions, Kind};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+use crate::callers::keys;
+use crate::machine::{self, Link};
+use crate::seats::Seat;
+
+/// How soon it must serve, with default timers.
+pub const LIMIT: Duration = Duration::from_secs(5);
+
+/// Cuts random links between the nodes of a healthy cluster, and checks the rule after `limit`.
+pub fn check(seed: u64, seats: &[Seat], limit: Duration) -> Result<(), String> {
+    let mut random = SmallRng::seed_from_u64(!seed);
+    let nodes: Vec<_> = seats.iter().filter_map(|seat| Some((seat.host(), seat.node()?))).collect();
+    let holders = cluster::Direct::to(&nodes[0].1.address())
+        .routes()
+        .map_err(|error| error.to_string())?
+        .holders;
+    let share = random.random_range(0.2..0.7);
+    let mut cut = BTreeSet::new();
+    for (nth, (one, _)) in nodes.iter().enumerate() {
+        for (other, _) in nodes[..nth].iter().filter(|_| random.random_bool(share)) {
+            cut.extend([(*one, *other), (*other, *one)]);
+        }
+    }
+    cut.iter().for_each(|(from, to)| machine::link(*from, *to, Link::cut()));
+    tracing::info!(?cut, "links are cut");
+    let timeout = Duration::from_millis(500);
+    thread::sleep(limit - timeout);
+    let mut calls = Vec::new();
+    for (host, node) in &nodes {
+        for (partition, holders) in holders.iter().enumerate() {
+            let linked = nodes.iter().filter(|(other, node)| {
+                holders.nodes.contains(&node.id().0) && !cut.contains(&(*host, *other))
+            });
+            if linked.count() * 2 > holders.nodes.len() {
+                let client = node.client().map_err(|error| error.to_string())?;
+                // A failed condition goes through the log and changes nothing.
+                let options = CallOptions {
+                    timeout: Some(timeout),
+                    if_revision: Some(u64::MAX),
+                    ..CallOptions::default()
+                };
+                calls.push((
+                    host,
+                    partition,
+                    client.delete(keys(0)[partition][0].clone(), options),
+                    client,
+                ));
+            }
+        }
+    }
+    for (host, partition, call, _client) in calls {
+        let answer = call.wait();
+        if !answer.as_ref().is_err_and(|error| error.kind() == Kind::Conflict) {
+            return Err(format!(
+                "partition {partition} does not serve through host {host} with {cut:?} cut: {answer:?}"
+            ));
+        }
+    }
+    machine::heal_links();
+    Ok(())
+}
