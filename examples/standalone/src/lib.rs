@@ -20,6 +20,7 @@ mod config;
 mod draw;
 mod dump;
 mod freshness;
+mod health;
 mod leave;
 mod line;
 mod load;
@@ -91,6 +92,10 @@ enum Command {
     Load(load::Load),
     /// Show what the node that answers knows of itself and its cluster.
     Status(status::Status),
+    /// Check that every member answers and every replica is up to date; exit 1 if not.
+    Health(health::Check),
+    /// Check that every partition keeps a quorum if a node stops; exit 1 if not.
+    OkToStop(health::OkToStop),
     /// Show the members of the cluster.
     Members(verbs::Members),
     /// Show who holds and leads how much, and the moves under way.
@@ -146,6 +151,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Dump(dump) => dump.run(),
         Command::Load(load) => load.run(),
         Command::Status(status) => status.run(),
+        Command::Health(check) => check.health(),
+        Command::OkToStop(check) => check.run(),
         Command::Members(members) => members.run(),
         Command::Ring(ring) => ring.run(),
         Command::Plan(plan) => plan.run(),

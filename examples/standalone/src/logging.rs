@@ -17,6 +17,9 @@ const STAGES: &str = "stages";
 /// # Errors
 /// `InvalidArgument` if `DISTKV_LOG` does not parse.
 pub fn begin(default: &str) -> Result<()> {
+    if tracing::dispatcher::has_been_set() {
+        return Ok(());
+    }
     let wanted = std::env::var(VARIABLE).unwrap_or_default();
     let wanted = if wanted.is_empty() { default } else { &wanted };
     let filter = EnvFilter::try_new(wanted).map_err(|error| {

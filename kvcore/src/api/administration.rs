@@ -121,6 +121,30 @@ impl Client {
         })
     }
 
+    /// What is wrong with the cluster, one sentence each. Empty if every member answers and every replica is up to date.
+    ///
+    /// # Errors
+    /// As [`ring`](Client::ring).
+    pub fn health(&self, options: CallOptions) -> Op<Vec<String>> {
+        self.problems(None, &options)
+    }
+
+    /// Why a member must not be stopped now, one sentence each. Empty if every group keeps a quorum without it.
+    ///
+    /// # Errors
+    /// `NotFound`; as [`ring`](Client::ring).
+    pub fn ok_to_stop(&self, node: NodeId, options: CallOptions) -> Op<Vec<String>> {
+        self.problems(Some(node.0), &options)
+    }
+
+    fn problems(&self, without: Option<u64>, options: &CallOptions) -> Op<Vec<String>> {
+        let timeout = self.timeout(options);
+        self.start(move |client| async move {
+            let answer = client.ask_upgraded(message::Check { without }.into(), timeout).await?;
+            Ok(message::Checked::try_from(answer)?.problems)
+        })
+    }
+
     /// The cluster's feature level, and the levels that its members support.
     ///
     /// # Errors

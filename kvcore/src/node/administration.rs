@@ -7,7 +7,7 @@ use super::core::Core;
 use super::proposal::{Proposal, decides, propose, running};
 use super::ring::{MoveStatus, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, json};
 use super::status::{self, Report};
-use super::{vitals, voters};
+use super::{readiness, vitals, voters};
 use crate::metadata::{Change, State};
 use crate::placement::{Replica, Step, Weighted};
 use crate::rpc::message::{self, manage, reply, request};
@@ -34,9 +34,10 @@ pub(super) struct Size {
 pub(super) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
     let linked = core.pool.linked().borrow().clone();
     let asked = linked.iter().map(|node| {
-        core.pool
-            .node(*node)
-            .call(request::Body::Ping(message::Ping { sizes: true, heirs: Vec::new() }), SURVEY)
+        core.pool.node(*node).call(
+            request::Body::Ping(message::Ping { sizes: true, ..message::Ping::default() }),
+            SURVEY,
+        )
     });
     let mut sizes = vitals::led(core);
     for answer in futures::future::join_all(asked).await {
@@ -53,7 +54,9 @@ pub(super) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
 
 /// Describes the node and its cluster.
 pub(super) async fn describe(core: &Core, ring: bool) -> Result<message::Described> {
+    let state = core.state();
     let mut report = status::report(core);
+    report.status.lagging += readiness::unplaced(state, core.node).await?;
     if ring {
         let then = propose(core.state()).await?.then();
         report.ring = Some(self::ring(core, &report, &then, &sizes(core).await));

@@ -78,6 +78,14 @@ impl Core {
         reachable
     }
 
+    /// The members that calls get to, directly or through a relay, and this node.
+    pub(super) fn routable(&self) -> BTreeSet<NodeId> {
+        let mut routable = self.reachable();
+        routable
+            .extend(self.state().members.keys().filter(|node| self.pool.node(**node).is_relayed()));
+        routable
+    }
+
     /// Those of the reachable members that are of use, and this node. One that cannot open what is on its disk can be reached as
     /// well, and answers nothing, or runs nothing of what it holds.
     pub(super) fn serving(&self) -> BTreeSet<NodeId> {

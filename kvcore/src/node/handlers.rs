@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::core::Core;
-use super::{administration, operations, quiescence, upgrade, vitals};
+use super::{administration, health, operations, quiescence, upgrade, vitals};
 use crate::metadata::{Change, NewMember};
 use crate::placement::Assignment;
 use crate::rpc::message::{self, reply, request};
@@ -45,7 +45,13 @@ impl Handlers {
     /// From now on requests go to this node.
     pub(super) fn open(&self, core: Arc<Core>) {
         *self.core.write() = Some(core);
-        self.serves.send_replace(true);
+    }
+
+    /// Sets what health checks are told. A closed node stays unready.
+    pub(super) fn set_ready(&self, ready: bool) {
+        let core = self.core.read();
+        let ready = ready && core.is_some();
+        self.serves.send_if_modified(|told| std::mem::replace(told, ready) != ready);
     }
 
     /// From now on nothing is answered.
@@ -59,7 +65,7 @@ impl Handlers {
         self.failure.get_or_init(|| cause.to_owned());
     }
 
-    /// Whether anything is answered, now and as it changes.
+    /// Whether the node is ready, now and as it changes.
     pub(super) fn serves(&self) -> watch::Receiver<bool> {
         self.serves.subscribe()
     }
@@ -97,6 +103,10 @@ impl Handlers {
             }),
             request::Body::Manage(asked) => Box::pin(async move {
                 administration::manage(&core, asked, timeout).await.map(reply::Body::Managed)
+            }),
+            request::Body::Check(asked) => Box::pin(async move {
+                let problems = health::check(&core, asked.without.map(NodeId)).await?;
+                Ok(message::Checked { problems }.into())
             }),
             request::Body::Upgrade(asked) => Box::pin(async move {
                 upgrade::run(&core, asked.finalize, timeout).await.map(Into::into)
@@ -177,6 +187,8 @@ fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
         ready: vitals::ready(core, &ping.heirs),
         supported_level: level::SUPPORTED.into(),
         relays: true,
+        leaderless: own.leaderless,
+        current: if ping.current { health::current(core) } else { Vec::new() },
         unlinked: core
             .state()
             .members

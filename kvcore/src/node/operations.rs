@@ -188,6 +188,25 @@ fn forward_to(
 ) -> Result<NodeId> {
     let leader = here.and_then(|replica| replica.group().leader()).map(|(_, node)| node);
     let (state, reachable) = (core.state(), core.reachable());
+    let in_contact = leader
+        .is_some_and(|leader| reachable.contains(&leader) || core.pool.node(leader).is_relayed())
+        && here.is_some_and(|replica| replica.group().has_working_leader());
+    if !in_contact {
+        // When links are cut, only some holders may reach the leader.
+        let vitals = core.vitals.lock();
+        let serves = |node: &NodeId| {
+            reachable.contains(node)
+                && vitals
+                    .get(node)
+                    .is_some_and(|report| !report.leaderless.contains(&partition.0.into()))
+        };
+        let holders =
+            state.table.assignment(partition).into_iter().flat_map(|placed| &placed.replicas);
+        let serving = holders.map(|replica| replica.node).filter(serves).collect();
+        if let Some(holder) = choose(core.node, None, state.table.assignment(partition), &serving) {
+            return Ok(holder);
+        }
+    }
     // Who was the leader may be the very one that is gone.
     let leader = leader.filter(|leader| !anywhere || reachable.contains(leader));
     choose(core.node, leader, state.table.assignment(partition), &reachable).ok_or_else(|| {

@@ -21,11 +21,12 @@ use super::handlers::Handlers;
 use super::host::Host;
 use super::identity::{Identity, Place};
 use super::incarnation::{self, OldCopy};
+use super::readiness::Readiness;
 use super::reads::LongReads;
 use super::storage::Storage;
 use super::{
-    catch_up, check_quorum, departure, liveness, mover, quiescence, rebalancer, space, succession,
-    trimmer, upkeep, vitals,
+    catch_up, check_quorum, departure, liveness, mover, quiescence, readiness, rebalancer, space,
+    succession, trimmer, upkeep, vitals,
 };
 use crate::metadata::{Metadata, MetadataOptions};
 use crate::raft::blocking;
@@ -34,12 +35,9 @@ use crate::types::config::NodeConfig;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result, Seam};
 use crate::wal::Tag;
 
-/// How long a node that comes back waits for its partitions to have leaders, before it says that it
-/// is ready all the same: the others may have to be started first.
-const GRACE: Duration = Duration::from_secs(3);
 /// How long a stopping node waits for what still uses its state.
 const RELEASE: Duration = Duration::from_secs(5);
-/// How often a starting node looks whether it is ready.
+/// How often a stopping node looks whether its state is still in use.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// A running node. Must be stopped on the runtime it was started on; dropping it without that ends
@@ -180,6 +178,7 @@ impl Node {
         let Node { core, handlers, mut tasks, directory, .. } = self;
         // First of all, so that nobody gives back what is handed over.
         core.stopping.store(true, Ordering::Release);
+        handlers.0.set_ready(false);
         tasks.shutdown().await;
         mover::hand_over_all(&core).await;
         handlers.0.close();
@@ -287,7 +286,15 @@ impl Ground {
                 return Err(rejection.error());
             }
             node.serve(&place, keeper).await?;
-            ready(&node.core, &place, resumed, deadline).await
+            readiness::started(&node.core, &place, resumed, deadline).await?;
+            let mut readiness = Readiness::new(
+                node.core.clone(),
+                node.handlers.0.clone(),
+                !resumed && place.founding.is_some(),
+            );
+            readiness.wait(if resumed { None } else { Some(deadline) }).await?;
+            node.tasks.spawn(readiness.run());
+            Ok(())
         };
         if let Err(error) = started.await {
             // The reason for stopping says more than what stopping might add.
@@ -484,43 +491,4 @@ async fn abandon(storage: Arc<Storage>, error: Error) -> Error {
         tracing::warn!(error = %second, "storage did not close cleanly");
     }
     error
-}
-
-/// Waits until the node can serve.
-async fn ready(core: &Core, place: &Place, resumed: bool, deadline: Instant) -> Result<()> {
-    let grace = Instant::now() + GRACE;
-    loop {
-        let state = core.state();
-        if core.departed.borrow().is_some() {
-            return Err(departure::refusal(core));
-        }
-        if state.founded() {
-            core.config.founding.agrees_with(core.config.data_dir.is_some(), &state.config)?;
-        }
-        let member = state.founded() && state.members.contains_key(&core.node);
-        let settled = state.table.iter().filter(|(partition, placed)| {
-            // One on its way may take long, and others serve until it is here. A damaged one is none to
-            // wait for either.
-            let placed = placed.replica_on(core.node).map(|replica| replica.id);
-            placed.is_some()
-                && placed == state.hosted(*partition, core.node)
-                && placed != core.host.damage().of(*partition)
-        });
-        let replicas: Option<Vec<_>> =
-            settled.map(|(partition, _)| core.host.replica(partition)).collect();
-        if let Some(replicas) = replicas.filter(|_| member) {
-            let led = core.metadata.group().leader().is_some()
-                && replicas.iter().all(|replica| replica.group().leader().is_some());
-            if led || (resumed && Instant::now() >= grace) {
-                return Ok(());
-            }
-        }
-        if Instant::now() >= deadline {
-            return Err(Error::new(Kind::Unavailable, "the node did not come up in time")
-                .with("member", member)
-                .with("cluster", place.cluster)
-                .with("start_timeout_ms", core.config.start_timeout.as_millis()));
-        }
-        tokio::time::sleep(LOOK).await;
-    }
 }

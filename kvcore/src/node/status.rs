@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::core::Core;
 use super::proposal::decides;
+use super::readiness;
 use super::ring::RingStatus;
 use super::space::Level;
 use crate::metadata::Member;
@@ -31,10 +32,9 @@ pub struct Status {
     pub replicas: usize,
     /// Replicas on this node that lead their partition.
     pub leaders: usize,
-    /// Partitions for which this node knows no leader.
+    /// Partitions for which this node reaches no leader with a quorum.
     pub leaderless: usize,
-    /// Replicas placed on this node that do not run, or have not applied all that they know to be
-    /// committed.
+    /// Replicas of this node that it has not received yet, that do not run, or that have not applied all that is committed.
     pub lagging: usize,
     /// Moves of replicas that are under way in the cluster.
     pub moves: usize,
@@ -109,24 +109,16 @@ pub(super) fn report(core: &Core) -> Report {
     let replicas = core.host.replicas();
     let well = replicas.iter().filter(|replica| {
         let health = replica.group().health();
-        health.running && health.caught_up
+        health.running && health.caught_up && replica.group().votes()
     });
     let partitions = state.table.iter().map(|(partition, _)| partition);
     let hosted = partitions.filter(|partition| state.hosted(*partition, core.node).is_some());
-    let leader_known = |partition: PartitionId| match core.host.replica(partition) {
-        Some(replica) => replica.group().leader().is_some(),
-        // The map's preference stands in for what only the partition's own replicas know.
-        None => state
-            .table
-            .assignment(partition)
-            .and_then(|assignment| assignment.preferred)
-            .is_some_and(|node| reachable.contains(&node)),
-    };
+    let routable = core.routable();
     let led = replicas.iter().filter(|replica| replica.group().leads());
     let led: Vec<Voters> = led.map(|replica| replica.group().voters()).collect();
-    let stuck = |partition: &PartitionId| !decides(&state, *partition, &reachable);
+    let stuck = |partition: &PartitionId| !decides(&state, *partition, &routable);
     let wanted = state.replication_factor();
-    let placed = state.table.iter();
+
     let status = Status {
         node: core.node.to_string(),
         cluster: core.cluster.to_string(),
@@ -137,7 +129,7 @@ pub(super) fn report(core: &Core) -> Report {
         replication_factor: state.config.replication_factor,
         replicas: replicas.len(),
         leaders: led.len(),
-        leaderless: placed.filter(|(partition, _)| !leader_known(*partition)).count(),
+        leaderless: readiness::leaderless(core).len(),
         lagging: hosted.count().saturating_sub(well.count()),
         moves: state.moves.len(),
         under_replicated: state

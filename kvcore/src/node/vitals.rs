@@ -20,7 +20,7 @@ const PERIOD: Duration = Duration::from_secs(3);
 const STEP: Duration = Duration::from_millis(100);
 
 /// How a node was when it was last asked.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Vitals {
     /// Whether its disk is full.
     pub(super) full: bool,
@@ -32,6 +32,8 @@ pub(super) struct Vitals {
     pub(super) bytes: u64,
     /// What is free on its disk, beyond what it holds back; None in memory.
     pub(super) room: Option<u64>,
+    /// The partitions whose replica there has no working leader.
+    pub(super) leaderless: Vec<u32>,
 }
 
 /// How large a replica here was when it was last looked.
@@ -51,6 +53,7 @@ impl From<&message::Pong> for Vitals {
             leaders: pong.leaders as usize,
             bytes: pong.bytes,
             room: pong.room,
+            leaderless: pong.leaderless.clone(),
         }
     }
 }
@@ -63,7 +66,18 @@ pub(super) fn own(core: &Core) -> Vitals {
         leaders: core.host.replicas().iter().filter(|replica| replica.group().leads()).count(),
         bytes: core.sizes.lock().values().map(|measured| measured.bytes).sum(),
         room: core.space.room(),
+        leaderless: leaderless(core),
     }
+}
+
+fn leaderless(core: &Core) -> Vec<u32> {
+    let state = core.state();
+    let hosted =
+        state.table.iter().map(|(id, _)| id).filter(|id| state.hosted(*id, core.node).is_some());
+    let led = |id: &PartitionId| {
+        core.host.replica(*id).is_some_and(|replica| replica.group().has_working_leader())
+    };
+    hosted.filter(|id| !led(id)).map(|id| id.0.into()).collect()
 }
 
 /// How large each partition is that this node leads, and how much of it is on its way to another; without those that

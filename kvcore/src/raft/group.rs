@@ -41,7 +41,7 @@ pub(super) type Written =
     Result<ClientWriteResponse<Consensus>, RaftError<Consensus, ClientWriteError<Consensus>>>;
 
 /// How many entries a replica may be behind and still be said to follow closely. Some get them many at a time.
-const LAG: u64 = 500;
+pub(super) const LAG: u64 = 500;
 /// How long stopping waits for what was agreed on to be applied, and for the disk.
 const DRAIN: Duration = Duration::from_secs(10);
 /// How long starting waits for what was agreed on to be applied again.

@@ -62,6 +62,8 @@ struct State {
     until: Instant,
     /// When all others were asked what they have last agreed to.
     agreed: Option<Instant>,
+    /// When this follower last heard from or of its leader.
+    heard: Option<Instant>,
 }
 
 impl Quiescence {
@@ -80,7 +82,13 @@ impl Quiescence {
             waits: waits(replica, timers),
             asked: AtomicBool::new(true),
             quiet: AtomicBool::new(false),
-            state: Mutex::new(State { clock: Clock::Runs, promised, until, agreed: None }),
+            state: Mutex::new(State {
+                clock: Clock::Runs,
+                promised,
+                until,
+                agreed: None,
+                heard: None,
+            }),
         })
     }
 
@@ -101,6 +109,7 @@ impl Quiescence {
 
     /// Notes that the leader itself was heard.
     pub(super) fn note_heard(&self) {
+        self.state.lock().heard = Some(Instant::now());
         self.wake(|_| true);
     }
 
@@ -112,6 +121,11 @@ impl Quiescence {
     /// How long ago all others were asked what they last agreed to.
     pub(super) fn agreed_age(&self) -> Option<Duration> {
         self.state.lock().agreed.map(|asked| asked.elapsed())
+    }
+
+    /// How long ago this follower heard from or of its leader.
+    pub(super) fn heard_age(&self) -> Option<Duration> {
+        self.state.lock().heard.map(|heard| heard.elapsed())
     }
 
     /// Has the clock go on if it stands still in such a way.
@@ -134,6 +148,7 @@ impl Quiescence {
         if clock == Clock::Leads {
             state.agreed = Some(heard);
         }
+        state.heard = Some(heard);
         state.clock = clock;
         self.quiet.store(true, Ordering::SeqCst);
         self.raft.runtime_config().tick(false);

@@ -56,6 +56,7 @@ bodies! {
     Plan -> Planned,
     ReadIndex -> ReadIndexed,
     Quiesce -> Quiesced,
+    Check -> Checked,
     Upgrade -> Upgraded,
     PrepareLevel -> LevelPrepared,
 }

@@ -17,6 +17,7 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use tonic_reflection::pb::v1::ServerReflectionRequest;
 use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
@@ -24,7 +25,7 @@ use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use tonic_types::StatusExt;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, eventually};
 
 /// Bytes as they come and go, so that any can be sent.
 #[derive(Clone, Copy, Default)]
@@ -570,5 +571,24 @@ fn what_makes_no_sense_gets_a_status_and_harms_nobody() {
         client.one("Put", json!({"key": KEY, "value": ""})).await.unwrap();
         drop(client);
     });
+    cluster.close();
+}
+
+#[test]
+fn a_node_without_a_quorum_is_alive_but_not_serving() {
+    let mut cluster = Cluster::start(2, 1, true);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let endpoint = Channel::from_shared(format!("http://{}", cluster.node(0).address())).unwrap();
+    let mut health = HealthClient::new(runtime.block_on(endpoint.connect()).unwrap());
+    let mut serves = |service: &str| {
+        let answer = runtime.block_on(health.check(HealthCheckRequest { service: service.into() }));
+        answer.unwrap().into_inner().status() == ServingStatus::Serving
+    };
+    eventually("it serves", || serves(""));
+    cluster.stop(1);
+    eventually("it does not serve", || !serves(""));
+    assert!(serves("liveness"));
+    cluster.restart(1);
+    eventually("it serves again", || serves(""));
     cluster.close();
 }

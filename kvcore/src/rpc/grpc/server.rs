@@ -120,6 +120,7 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
 
 /// Says to whoever asks for its health whether the node serves; never ends.
 async fn report(reporter: HealthReporter, mut serves: watch::Receiver<bool>) -> Infallible {
+    reporter.set_service_status("liveness", ServingStatus::Serving).await;
     loop {
         let status = match *serves.borrow_and_update() {
             true => ServingStatus::Serving,

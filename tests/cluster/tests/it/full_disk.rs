@@ -312,7 +312,12 @@ fn a_snapshot_that_finds_no_space_where_it_is_made_is_made_when_there_is() {
     });
     // What the log holds ready is enough to let the other one in, though nothing can be sent to it.
     cluster.seats[0].volume().fill();
-    cluster.seats[1].start();
+    cluster.seats[1].begin();
+    fill_until(&cluster.seats[0], "the other one to start without its share", || {
+        let logged = cluster.seats[1].stderr();
+        logged.contains("is not ready").then_some(()).ok_or(logged)
+    });
+    cluster.seats[1].finish();
     fill_until_nothing_arrives(&cluster.seats[0], &cluster.seats[1]);
     let client = patient(&cluster.seats[0].address);
     let put = || client.put("probe".into(), vec![1; 4096].into(), CallOptions::default()).wait();

@@ -34,6 +34,7 @@ mod power;
 mod power_layer;
 mod pressure;
 mod quiet;
+mod readiness;
 mod removal;
 mod shutdown;
 mod snapshots;

@@ -46,7 +46,10 @@ fn newcomers(nodes: usize, copies: usize, turns: &[Turn]) {
     let load = Load::start(client, Plan::endless("live"));
 
     for (round, turn) in turns.iter().enumerate() {
+        // Paused, or its start would wait for the moves.
+        cluster.tune(Retune { paused: Some(true), ..Retune::default() });
         cluster.add(stage.seat(&format!("newcomer-{round}")), &flags);
+        cluster.tune(Retune { paused: Some(false), ..Retune::default() });
         eventually(PATIENCE, "replicas to be on their way to it", || {
             let id = &cluster.seats[nodes].ready().node;
             let ring = cluster.ring()?;

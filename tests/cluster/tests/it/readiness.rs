@@ -1,0 +1,45 @@
+//! `ready`, `status`, `health` and `ok-to-stop` tell the truth.
+
+use std::time::Duration;
+
+use cluster::{Cluster, Stage, distkv, eventually};
+use kvcore::api::Retune;
+
+#[test]
+fn the_first_node_may_die_once_three_are_ready_but_no_second() {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 1, &["--in-memory"]);
+    distkv(&["put", "a", "1", "--endpoints", &cluster.endpoints()]).ok();
+    for name in ["second", "third"] {
+        let mut seat = stage.seat(name).with(&["--in-memory", "--join", &cluster.endpoints()]);
+        seat.start();
+        cluster.seats.push(seat);
+    }
+    cluster.seats[0].kill();
+    let endpoints = format!("--endpoints={}", cluster.live_endpoints());
+    assert_eq!(distkv(&["scan", "--timeout=30", &endpoints]).ok(), "a\t1\n");
+    assert_eq!(distkv(&["health", &endpoints]).code, Some(1));
+    distkv(&["ok-to-stop", &cluster.seats[0].address, "--wait=30", &endpoints]).ok();
+    let refused = distkv(&["ok-to-stop", &cluster.seats[1].address, &endpoints]);
+    assert!(refused.code == Some(1) && refused.stdout.contains("no quorum"), "{refused:?}");
+
+    cluster.seats[1].kill();
+    eventually(Duration::from_secs(30), "the last node to step down and say so", || {
+        let status = cluster.seats[2].status()?;
+        ((status.leaderless, status.leaders) == (8, 0)).then_some(()).ok_or(format!("{status:?}"))
+    });
+}
+
+#[test]
+fn a_node_without_its_share_starts_with_a_warning_and_counts_as_lagging() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--in-memory"]);
+    cluster.tune(Retune { paused: Some(true), ..Retune::default() });
+    let mut second = stage.seat("second").with(&["--in-memory", "--join", &cluster.endpoints()]);
+    second.start();
+    assert!(second.stderr().contains("is not ready"), "{}", second.stderr());
+    assert_eq!(second.status().unwrap().lagging, 8);
+    assert_eq!(distkv(&["health", "--endpoints", &second.address]).code, Some(1));
+    cluster.tune(Retune { paused: Some(false), ..Retune::default() });
+    assert_eq!(distkv(&["health", "--wait=30", "--endpoints", &second.address]).ok(), "healthy\n");
+}
