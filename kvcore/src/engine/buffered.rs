@@ -115,6 +115,13 @@ impl<E: Engine> BufferedEngine<E> {
             thread.thread().unpark();
         }
     }
+
+    /// The last write to a key, if it is still in a memtable.
+    fn buffered(&self, family: Family, key: &[u8]) -> Option<Option<Bytes>> {
+        let tables = self.shared.tables.read();
+        let full = || tables.full.iter().rev().find_map(|full| full.get(family, key));
+        tables.newest.get(family, key).or_else(full).map(|value| value.map(Bytes::copy_from_slice))
+    }
 }
 
 impl<E: Engine> Shared<E> {
@@ -189,14 +196,14 @@ impl<E: Engine> fmt::Debug for BufferedEngine<E> {
 
 impl<E: Engine> Engine for BufferedEngine<E> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
-        {
-            let tables = self.shared.tables.read();
-            let full = || tables.full.iter().rev().find_map(|full| full.get(family, key));
-            if let Some(value) = tables.newest.get(family, key).or_else(full) {
-                return Ok(value.map(Bytes::copy_from_slice));
-            }
+        self.buffered(family, key).map_or_else(|| self.shared.engine.get(family, key), Ok)
+    }
+
+    fn get_cached(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        match self.buffered(family, key) {
+            None => self.shared.engine.get_cached(family, key),
+            found => Ok(found),
         }
-        self.shared.engine.get(family, key)
     }
 
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {

@@ -93,6 +93,14 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// `Corruption` when the stored bytes do not match their checksum; `Internal` when reading fails.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>>;
 
+    /// As [`get`](Engine::get) without waiting for the disk: `None` if the answer is not in memory.
+    ///
+    /// # Errors
+    /// As [`get`](Engine::get).
+    fn get_cached(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        self.get(family, key).map(Some)
+    }
+
     /// What a restart after a power loss would find under the key: an older value than [`get`], or
     /// none, until the next flush. An engine that keeps nothing across a restart has nothing to
     /// fall behind with, and answers the same as [`get`].
@@ -153,7 +161,7 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// Checks that the engine's directory has not been removed, moved or replaced.
     ///
     /// # Errors
-    /// `Corruption`. The engine creates no more files then: the path may lead to another store.
+    /// `Corruption`. The engine creates and deletes no more files then: the path may lead to another store.
     fn check_in_place(&self) -> Result<()> {
         Ok(())
     }

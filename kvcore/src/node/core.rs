@@ -10,7 +10,6 @@ use tokio::sync::watch;
 
 use super::departure::Departure;
 use super::host::Host;
-use super::reads::LongReads;
 use super::space::Space;
 use super::storage::Storage;
 use super::vitals::{Measured, Vitals};
@@ -30,7 +29,6 @@ pub(super) struct Core {
     pub(super) pool: Pool,
     pub(super) storage: Arc<Storage>,
     pub(super) space: Space,
-    pub(super) long_reads: LongReads,
     /// How each member with a link was when it was last asked.
     pub(super) vitals: Mutex<BTreeMap<NodeId, Vitals>>,
     /// How large each replica here was when it was last looked.

@@ -14,7 +14,8 @@ use super::damage::Damage;
 use super::storage::Storage;
 use crate::engine::{erasure, keys};
 use crate::metadata::State;
-use crate::partition::{Replica, ReplicaOptions};
+use crate::partition::{ReadPools, Replica, ReplicaOptions};
+use crate::raft::blocking_in_place;
 use crate::rpc::Pool;
 use crate::types::config::NodeConfig;
 use crate::types::{Error, GroupId, Kind, NodeId, PartitionId, ReplicaId, Result, Seam};
@@ -32,6 +33,7 @@ pub(super) struct Host {
     seam: Seam,
     damage: Arc<Damage>,
     alarm: Notify,
+    pub(super) reads: ReadPools,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// Some have left, and what they kept is still here.
     left: AtomicBool,
@@ -48,7 +50,18 @@ impl Host {
     ) -> Host {
         let (alarm, replicas) = (Notify::new(), RwLock::default());
         let left = AtomicBool::new(false);
-        Host { node, config, pool, storage, seam, damage, alarm, replicas, left }
+        Host {
+            node,
+            config,
+            pool,
+            storage,
+            seam,
+            damage,
+            alarm,
+            replicas,
+            left,
+            reads: ReadPools::default(),
+        }
     }
 
     /// The replicas here that are damaged.
@@ -125,14 +138,14 @@ impl Host {
             // Another one has its place: its own log and state go before that one begins. But the note may
             // have outlived both, and the state be the other one's by now.
             let group = GroupId::Partition(partition);
-            match self.storage.owner(group) {
+            match blocking_in_place(|| self.storage.owner(group)) {
                 Ok(owner) if owner != Some(damaged) => {
                     self.forget(vec![Tag { group, replica: damaged }]).await?;
                 }
                 // Whose it is may be what is damaged.
                 _ => self.erase(vec![Tag { group, replica: damaged }]).await?,
             }
-            self.damage.forget(partition)?;
+            blocking_in_place(|| self.damage.forget(partition))?;
             self.left.store(true, Ordering::Release);
         }
         let Some(replica) = wanted else { return Ok(()) };
@@ -172,7 +185,7 @@ impl Host {
 
     fn found_damaged(&self, partition: PartitionId, replica: ReplicaId, damage: &Error) {
         tracing::error!(%partition, %replica, error = %damage, "replica is damaged");
-        if let Err(error) = self.damage.note(partition, replica) {
+        if let Err(error) = blocking_in_place(|| self.damage.note(partition, replica)) {
             tracing::error!(%partition, %replica, %error, "the damage cannot be noted");
         }
     }
@@ -189,6 +202,7 @@ impl Host {
             timers: self.config.timers.clone(),
             limits: self.config.limits.clone(),
             seam: self.seam.clone(),
+            reads: self.reads.clone(),
         })
         .await
     }
@@ -223,7 +237,11 @@ impl Host {
         self.forget(followed).await?;
         self.erase(gone).await?;
         // Until then it may have the last copy of something.
-        if self.damage.all().is_empty() { self.storage.forget_damaged() } else { Ok(()) }
+        if self.damage.all().is_empty() {
+            blocking_in_place(|| self.storage.forget_damaged())
+        } else {
+            Ok(())
+        }
     }
 
     /// Deletes the logs of replicas that others have followed, or will. The map that says so must be on disk before: a

@@ -51,7 +51,6 @@ mod operations;
 mod proposal;
 mod quiescence;
 mod readiness;
-mod reads;
 mod rebalancer;
 mod ring;
 mod space;

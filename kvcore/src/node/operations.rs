@@ -284,7 +284,7 @@ async fn find(
             let (moment, how) = replica.moment(wanted).await?;
             // The keys are slices of the packet they came in; they go with it.
             let keys = many.keys.clone();
-            let values = core.long_reads.lookups.read(move || values(&moment, &keys, how)).await?;
+            let values = core.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
             Ok(executed::Result::Values(message::Values { values }))
         }
         Some(execute::Operation::Scan(scan)) => {
@@ -298,7 +298,7 @@ async fn find(
                 bytes: (scan.bytes as usize).min(limits::PAGE_BYTES),
             };
             let (asked, (moment, how)) = (span.bytes, replica.moment(wanted).await?);
-            let (pairs, more) = core.long_reads.scans.read(move || moment.page(&span)).await?;
+            let (pairs, more) = core.host.reads.scans.read(move || moment.page(&span)).await?;
             // A first pair that is larger than what was asked for has not been weighed yet.
             let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
             room.grow(bytes.saturating_sub(asked))?;

@@ -22,7 +22,6 @@ use super::host::Host;
 use super::identity::{Identity, Place};
 use super::incarnation::{self, OldCopy};
 use super::readiness::Readiness;
-use super::reads::LongReads;
 use super::storage::Storage;
 use super::{
     catch_up, check_quorum, departure, liveness, mover, quiescence, readiness, rebalancer, space,
@@ -444,7 +443,6 @@ impl Ground {
             space,
             vitals: Mutex::default(),
             sizes: Mutex::default(),
-            long_reads: LongReads::default(),
             stopping: AtomicBool::new(false),
             departed: watch::Sender::new(None),
             metadata,

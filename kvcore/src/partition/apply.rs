@@ -4,9 +4,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::log_time::LogTime;
+use super::prefetch;
+use super::readers::Readers;
 use super::sessions::{Sessions, Verdict, untimely};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
@@ -100,6 +103,9 @@ pub(super) struct Partition {
     log_time: LogTime,
     sessions: Sessions,
     unwritten: Unwritten,
+    readers: Readers,
+    /// Stored revisions of the keys that the batch under construction depends on.
+    prefetched: HashMap<Vec<u8>, Revision>,
 }
 
 /// The revisions of the keys that the batch under construction changes; 0 for one that it removes. Looked up in the batch
@@ -133,6 +139,7 @@ impl Partition {
         partition: PartitionId,
         engine: Arc<dyn Engine>,
         session_limit: usize,
+        readers: Readers,
     ) -> Partition {
         let group = GroupId::Partition(partition);
         Partition {
@@ -142,6 +149,8 @@ impl Partition {
             log_time: LogTime::default(),
             sessions: Sessions::new(group, session_limit),
             unwritten: Unwritten::default(),
+            readers,
+            prefetched: HashMap::new(),
         }
     }
 
@@ -158,8 +167,10 @@ impl Partition {
         {
             return Ok(revision);
         }
-        let stored = self.engine.get(Family::Data, &key)?;
-        stored.map_or(Ok(0), |stored| Ok(parse_stored(&stored)?.1))
+        match self.prefetched.get(&key) {
+            Some(revision) => Ok(*revision),
+            None => prefetch::revision(self.engine.get(Family::Data, &key)?),
+        }
     }
 
     /// The outcome if the condition of a mutation does not hold.
@@ -233,6 +244,14 @@ impl Apply for Partition {
         self.sessions.load(view.as_ref())
     }
 
+    fn prefetch<'a>(&'a mut self, payloads: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            self.prefetched =
+                prefetch::revisions(&self.engine, &self.readers, self.group, payloads).await?;
+            Ok(())
+        })
+    }
+
     fn apply(&mut self, _at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
         let entry = Entry::decode(payload)?;
         self.sessions.level = entry.level;
@@ -250,6 +269,7 @@ impl Apply for Partition {
 
     fn written(&mut self) {
         self.unwritten = Unwritten::default();
+        self.prefetched = HashMap::new();
     }
 }
 

@@ -12,7 +12,12 @@ struct Bench {
 impl Bench {
     fn new() -> Bench {
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new(1 << 30));
-        let mut partition = Partition::new(PartitionId(1), engine.clone(), 10);
+        let mut partition = Partition::new(
+            PartitionId(1),
+            engine.clone(),
+            10,
+            crate::partition::ReadPools::default().apply,
+        );
         partition.load().unwrap();
         Bench { engine, partition, sequence: 0, index: 0 }
     }
@@ -157,7 +162,12 @@ fn a_restarted_replica_goes_on_with_the_same_state() {
     let mut bench = Bench::new();
     let first = bench.command(put("a", "1"));
     bench.entry(500, vec![first.clone()]);
-    bench.partition = Partition::new(PartitionId(1), bench.engine.clone(), 10);
+    bench.partition = Partition::new(
+        PartitionId(1),
+        bench.engine.clone(),
+        10,
+        crate::partition::ReadPools::default().apply,
+    );
     bench.partition.load().unwrap();
     // The answer, the counter and log time have all survived.
     assert_eq!(bench.entry(0, vec![first.clone()]), [Outcome::Put { revision: 1 }]);

@@ -17,11 +17,14 @@ pub mod fuzzing;
 mod lease;
 mod log_time;
 mod moment;
+mod prefetch;
 mod propose;
 mod read;
+mod readers;
 mod replica;
 mod sessions;
 
 pub use audit::{Tally, audit, audit_entry};
 pub use moment::{Moment, Pair, Span, Value};
+pub use readers::{ReadPools, Readers};
 pub use replica::{Replica, ReplicaOptions};

@@ -43,6 +43,7 @@ impl Entropy for Fixed {
 async fn leading(engine: Arc<dyn Engine>, seam: Seam) -> Replica {
     let limits = Limits::default();
     let replica = Replica::start(ReplicaOptions {
+        reads: Default::default(),
         partition: PartitionId(1),
         replica: ReplicaId(1),
         log: LogStore::memory(MemoryLog::default()),

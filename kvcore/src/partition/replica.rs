@@ -11,6 +11,7 @@ use super::log_time::Calendar;
 use super::moment::{Moment, Value};
 use super::propose::Proposer;
 use super::read::Barrier;
+use super::readers::{ReadPools, Readers};
 use crate::engine::{Engine, Family, keys};
 use crate::raft::{Group, GroupOptions, LogStore, Staging};
 use crate::rpc::Pool;
@@ -42,6 +43,8 @@ pub struct ReplicaOptions {
     pub limits: Limits,
     /// Time and chance.
     pub seam: Seam,
+    /// The threads for reads from disk.
+    pub reads: ReadPools,
 }
 
 /// A running replica of one partition. Usable from any task.
@@ -53,6 +56,7 @@ pub struct Replica {
     lease: Lease,
     engine: Arc<dyn Engine>,
     stopped: AtomicBool,
+    readers: Readers,
 }
 
 impl Replica {
@@ -63,7 +67,12 @@ impl Replica {
     pub async fn start(options: ReplicaOptions) -> Result<Replica> {
         let partition = options.partition;
         let engine = options.engine;
-        let apply = Partition::new(partition, engine.clone(), limits::SESSIONS_PER_PARTITION);
+        let apply = Partition::new(
+            partition,
+            engine.clone(),
+            limits::SESSIONS_PER_PARTITION,
+            options.reads.apply,
+        );
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
         let group = Group::start(GroupOptions {
             tag: Tag { group: GroupId::Partition(partition), replica: options.replica },
@@ -79,7 +88,16 @@ impl Replica {
         let proposer = Proposer::start(group.clone(), calendar);
         let barrier = Barrier::new(group.clone(), options.pool.clone());
         let stopped = AtomicBool::new(false);
-        Ok(Replica { partition, group, proposer, barrier, lease, engine, stopped })
+        Ok(Replica {
+            partition,
+            group,
+            proposer,
+            barrier,
+            lease,
+            engine,
+            stopped,
+            readers: options.reads.gets,
+        })
     }
 
     /// The partition.
@@ -146,11 +164,21 @@ impl Replica {
         wanted: Consistency,
     ) -> Result<(Option<Value>, Consistency)> {
         let key = keys::data(self.group.tag().group, key);
-        let read = self.look(wanted, || {
-            let stored = self.engine.get(Family::Data, &key);
-            self.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))
-        });
-        read.instrument(trace_span!(target: "stages", "read")).await
+        let read = self.look(wanted, || self.sound(self.engine.get_cached(Family::Data, &key)));
+        let (cached, how) = read.instrument(trace_span!(target: "stages", "read")).await?;
+        let stored = match cached {
+            Some(stored) => Ok(stored),
+            // The state only gains committed entries, so a later read is at least as fresh.
+            None => {
+                let (group, engine) = (self.group.clone(), self.engine.clone());
+                Box::pin(self.readers.read(move || group.look(|| engine.get(Family::Data, &key))))
+                    .await
+            }
+        };
+        Ok((
+            self.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))?,
+            how,
+        ))
     }
 
     /// The partition at one moment, and how that was found: as for [`read`](Replica::read).

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::blocking::blocking_in_place;
 use super::mark::Mark;
 use crate::types::{Error, Result};
 
@@ -88,7 +89,7 @@ impl Drop for Folder {
         if self.is_kept() {
             return;
         }
-        if let Err(error) = remove(&self.path) {
+        if let Err(error) = blocking_in_place(|| remove(&self.path)) {
             tracing::warn!(%error, directory = %self.path.display(), "old files cannot be removed");
         }
     }

@@ -12,6 +12,7 @@ use openraft::raft::ClientWriteResponse;
 use tokio::sync::watch;
 
 use super::ask::ask;
+use super::blocking::blocking;
 use super::config::config;
 use super::fault::Fault;
 use super::gathering::after;
@@ -24,7 +25,7 @@ use super::network::Network;
 use super::progress::{Metrics, Progress};
 use super::quiescence::Quiescence;
 use super::snapshot::Pins;
-use super::staging::{Staging, blocking};
+use super::staging::Staging;
 use super::state_machine::{Apply, Parts, StateMachine};
 use super::types::{Consensus, Home, Payload, Reply};
 use super::vote_hold::VoteHold;

@@ -14,6 +14,7 @@ use openraft::impls::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 
+use super::blocking::blocking_in_place;
 use super::fault::Fault;
 use super::hold::Hold;
 use super::membership;
@@ -126,7 +127,10 @@ impl LogStore {
 
     fn read(&self, from: u64, to: u64, limit_bytes: usize) -> Result<Vec<LogEntry>> {
         let records = match &self.place {
-            Place::Disk(log) => log.read(from..to, limit_bytes)?,
+            Place::Disk(log) => match log.read_cached(from..to, limit_bytes) {
+                Some(records) => records,
+                None => blocking_in_place(|| log.read(from..to, limit_bytes))?,
+            },
             Place::Memory(log) => log.read(from..to, limit_bytes),
         };
         records.into_iter().map(entry).collect()

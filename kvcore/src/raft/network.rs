@@ -22,6 +22,7 @@ use openraft::storage::Snapshot;
 use tokio::time::Instant;
 
 use super::answers::until_failure;
+use super::blocking::blocking;
 use super::companion::{joined, moment};
 use super::fault::Fault;
 use super::gathering::{gathered, pause};
@@ -29,7 +30,7 @@ use super::lease::Lease;
 use super::log_store::{LogStore, record};
 use super::progress::{FAR_BEHIND, Progress};
 use super::snapshot::{Chunks, Pins, SnapshotData, travelling};
-use super::staging::{Outgoing, Staging, blocking};
+use super::staging::{Outgoing, Staging};
 use super::types::{
     Consensus, Home, Payload, Term, Vote, position_from_wire, position_to_wire, vote_from_wire,
     vote_to_wire,

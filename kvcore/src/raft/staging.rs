@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::arrival::{self, Arrival};
+use super::blocking::{blocking, blocking_in_place};
 use super::folder::{self, Folder, sync_dir};
 use super::hold::{Hold, Holds};
 use super::mark::Mark;
@@ -168,7 +169,7 @@ impl Staging {
         let transfer = self.0.next.fetch_add(1, Ordering::Relaxed);
         let dir = self.0.dir.as_ref().map(|dir| dir.join(format!("out-{transfer:016x}")));
         if let Some(dir) = &dir {
-            create_private_dir(dir)
+            blocking_in_place(|| create_private_dir(dir))
                 .map_err(|error| Error::from(error).with("dir", dir.display()))?;
         }
         let (staging, dir) = (self.clone(), dir.map(Folder::new));
@@ -340,18 +341,9 @@ impl Staging {
         let Some(dir) = self.0.dir.as_ref().map(|dir| dir.join(arrival::name(tag))) else {
             return Ok(());
         };
-        folder::remove_marked(&dir)
+        blocking_in_place(|| folder::remove_marked(&dir))
             .map_err(|error| Error::from(error).with("directory", dir.display()))
     }
-}
-
-/// Runs something that waits for the disk.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
-        Err(Error::internal("work on files was interrupted").because(error))
-    })
 }
 
 /// Makes the directory, durably, and removes what a crash left in it unmarked.

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
 use openraft::entry::RaftEntry;
 use openraft::impls::EntryPayload;
@@ -26,6 +27,7 @@ use tokio::sync::watch;
 use tracing::{Instrument, trace_span};
 
 use super::applied::{Applied, persisted};
+use super::blocking::{blocking, blocking_in_place};
 use super::fault::Fault;
 use super::generation::Generation;
 use super::hold::{Ended, Hold};
@@ -34,7 +36,7 @@ use super::log_store::{APPLY_BYTES, LogStore};
 use super::mark::Mark;
 use super::membership;
 use super::snapshot::{self, SnapshotData};
-use super::staging::{Staged, Staging, blocking};
+use super::staging::{Staged, Staging};
 use super::types::{
     Consensus, LogEntry, LogId, Payload, Reply, SnapshotMeta, StoredMembership, Term, log_id,
     position,
@@ -62,6 +64,11 @@ pub trait Apply: Send + Sync + 'static {
     /// # Errors
     /// `Corruption` for what does not parse; the engine's own.
     fn load(&mut self) -> Result<()>;
+
+    /// Reads ahead what applying these payloads needs, so that [`apply`](Apply::apply) waits for no disk.
+    fn prefetch<'a>(&'a mut self, _payloads: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// Applies one payload: its effects go into the batch, and must be visible to the payloads after
     /// it although the batch is not written yet.
@@ -185,11 +192,14 @@ impl StateMachine {
     }
 
     async fn apply_run(&mut self, run: &[LogEntry]) -> Result<Vec<Reply>> {
-        let payloads = run.iter().map(|entry| match &entry.payload {
-            EntryPayload::Normal(Payload(payload)) => payload.len(),
-            _ => 0,
+        let payloads = run.iter().filter_map(|entry| match &entry.payload {
+            EntryPayload::Normal(Payload(payload)) => Some(payload.clone()),
+            _ => None,
         });
-        let mut batch = Batch::with_capacity(payloads.sum::<usize>() + BESIDES);
+        let payloads: Vec<Bytes> = payloads.collect();
+        self.parts.apply.prefetch(&payloads).await?;
+        let mut batch =
+            Batch::with_capacity(payloads.iter().map(Bytes::len).sum::<usize>() + BESIDES);
         let mut replies = Vec::with_capacity(run.len());
         for entry in run {
             let at = position(&entry.log_id());
@@ -280,13 +290,14 @@ impl StateMachine {
                 return Err(Error::internal("a snapshot is in use although it is installed"));
             }
         }
-        self.load()
+        blocking_in_place(|| self.load())
     }
 
     /// A consistent view of the whole group, with the position it is of.
     fn view(&self) -> Result<(SnapshotMeta, Arc<dyn View>)> {
         let view = self.parts.engine.view()?;
-        let stored = view.get(Family::Meta, &keys::applied(self.parts.tag.group))?;
+        let stored =
+            blocking_in_place(|| view.get(Family::Meta, &keys::applied(self.parts.tag.group)))?;
         Ok((Applied::stored(stored)?.meta()?, view))
     }
 }
@@ -377,7 +388,8 @@ impl RaftStateMachine<Consensus> for StateMachine {
         if force {
             return Some(self.get_snapshot_builder().await);
         }
-        let persisted = persisted(self.parts.engine.as_ref(), self.parts.tag.group);
+        let (engine, group) = (self.parts.engine.clone(), self.parts.tag.group);
+        let persisted = blocking(move || persisted(engine.as_ref(), group)).await;
         match persisted.and_then(|applied| applied.meta()) {
             Ok(meta) if meta.last_log_id.is_some() => {
                 Some(Builder(Some(Ok((meta, SnapshotData::Here)))))

@@ -4,6 +4,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use super::applied;
 use super::ask::ask;
+use super::blocking::blocking;
 use super::group::Group;
 use super::log_store::Weight;
 use crate::types::Result;
@@ -49,13 +50,15 @@ impl Group {
         let Some(mut upto) = upto.filter(|upto| purged.is_none_or(|purged| purged < *upto)) else {
             return Ok(());
         };
-        if let Some(pinned) = self.pins.lowest() {
-            upto = upto.min(pinned);
-        }
-        let persisted = applied::persisted(self.engine.as_ref(), self.tag.group);
+        let (engine, group) = (self.engine.clone(), self.tag.group);
+        let persisted = blocking(move || applied::persisted(engine.as_ref(), group)).await;
         let persisted = persisted.inspect_err(|error| self.fault.note(error))?;
         let Some(persisted) = persisted.position else { return Ok(()) };
         upto = upto.min(persisted.index);
+        if let Some(pinned) = self.pins.lowest() {
+            upto = upto.min(pinned);
+        }
+
         if let Some(followed) = self.progress.followed(&self.pins) {
             upto = upto.min(followed);
         }

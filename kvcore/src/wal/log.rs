@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::batch::Batch;
-use super::group::{Contents, Effect, Group, Home, Mark, Moved, State};
+use super::group::{Contents, Effect, Group, Home, Mark, Moved, Source, State};
 use super::read::fetch;
 use super::record::{Action, Frame, HEADER, Header, Position, Record, Tag};
 use super::{Done, Shared};
@@ -134,6 +134,19 @@ impl Log {
             }
         }
         Err(last_error)
+    }
+
+    /// As [`read`](Log::read) without waiting for the disk: `None` unless all of it is in memory and the log works.
+    pub fn read_cached(&self, range: Range<u64>, limit_bytes: usize) -> Option<Vec<Record>> {
+        self.shared.queue.check().ok()?;
+        let contents = self.group.lock();
+        contents.check_present().ok()?;
+        let records =
+            contents.plan(range, limit_bytes).into_iter().map(|wanted| match wanted.source {
+                Source::Memory(record) => Some(record),
+                Source::Disk(_) => None,
+            });
+        records.collect()
     }
 
     /// Drops the entries behind `last`, all of them when it is `None`. Nothing happens when the log

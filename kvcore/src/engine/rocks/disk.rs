@@ -151,6 +151,10 @@ impl Engine for DiskEngine {
         self.engine()?.get(family, key)
     }
 
+    fn get_cached(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        self.engine()?.get_cached(family, key)
+    }
+
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         self.engine()?.get_persisted(family, key)
     }

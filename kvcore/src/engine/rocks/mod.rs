@@ -61,6 +61,7 @@ pub struct RocksEngine {
     database: Arc<Database>,
     directory: PinnedPath,
     writes: WriteOptions,
+    cached: ReadOptions,
     failure: Failure,
     backlog: Backlog,
     /// Numbers the imports.
@@ -86,10 +87,13 @@ impl RocksEngine {
         writes.disable_wal(true);
         // Rather than to wait, whoever writes hears that it would have to.
         writes.set_no_slowdown(true);
+        let mut cached = ReadOptions::default();
+        cached.set_read_tier(ReadTier::BlockCache);
         Ok(RocksEngine {
             database: Arc::new(database),
             directory: PinnedPath::open(dir)?,
             writes,
+            cached,
             failure: Failure::default(),
             backlog: Backlog::new(),
             imports: AtomicU64::new(0),
@@ -185,6 +189,16 @@ impl Engine for RocksEngine {
         Ok(value.map_err(error::on_read)?.map(Bytes::from))
     }
 
+    fn get_cached(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
+        match self.database.get_cf_opt(handle(&self.database, family)?, key, &self.cached) {
+            // RocksDB may report a miss as a key that exists, without its value.
+            Ok(Some(value)) if value.is_empty() => Ok(None),
+            Ok(value) => Ok(Some(value.map(Bytes::from))),
+            Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(None),
+            Err(error) => Err(error::on_read(error)),
+        }
+    }
+
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::Persisted);
@@ -236,7 +250,11 @@ impl Engine for RocksEngine {
             Ok(false) => Err(PinnedPath::lost(&current)),
             _ => self.directory.check(),
         };
-        checked.inspect_err(|_| self.database.cancel_all_background_work(false))
+        checked.inspect_err(|_| {
+            // On closing, RocksDB deletes every table under its path that it does not know.
+            drop(self.database.disable_file_deletions());
+            self.database.cancel_all_background_work(false);
+        })
     }
 
     fn view(&self) -> Result<Arc<dyn View>> {

@@ -415,3 +415,30 @@ fn damage_that_a_compaction_finds_is_remembered() {
     assert_eq!(engine.get(Family::Data, &1_u32.to_be_bytes()).unwrap().unwrap(), "new");
     assert_eq!(engine.failure().unwrap().to_string(), failure.to_string());
 }
+
+#[test]
+fn a_cached_read_misses_or_agrees_with_the_disk() {
+    let dir = tempdir().unwrap();
+    let engine = open(dir.path());
+    // Overlapping files, of which an older one may be cached while a newer one is not.
+    for step in 1..5u8 {
+        let mut batch = Batch::default();
+        for key in (0..20_000u32).step_by(step.into()).map(u32::to_be_bytes) {
+            if step == 3 {
+                batch.delete(Family::Data, key);
+            } else {
+                batch.put(Family::Data, key, [step; 200]);
+            }
+        }
+        engine.write_waiting(&batch, PATIENCE).unwrap();
+        engine.flush().unwrap();
+        let mut hits = 0;
+        for key in (0..5_000u32).map(|nth| (nth * 7919 % 21_000).to_be_bytes()) {
+            let cached = engine.get_cached(Family::Data, &key).unwrap();
+            let stored = engine.get(Family::Data, &key).unwrap();
+            hits += usize::from(cached.is_some());
+            assert!(cached.is_none_or(|cached| cached == stored), "{key:?}");
+        }
+        assert!((1..5_000).contains(&hits), "{hits}");
+    }
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::{Cluster, Seat, Stage, eventually, patient};
-use kvcore::api::{CallOptions, Retune};
+use kvcore::api::{CallOptions, Change, Retune};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -53,4 +53,28 @@ fn a_move_to_a_node_that_cannot_catch_up_is_abandoned() {
     });
     cluster.seats[3].power().rule(&[]);
     cluster.wait_even(TIMEOUT);
+}
+
+#[test]
+fn reads_from_disk_run_in_parallel_and_block_no_cached_read() {
+    let stage = Stage::new();
+    let mut node = stage.seat("node").on_power().with(&["--partitions=1"]);
+    node.start();
+    let (client, options) = (patient(&node.address), CallOptions::default);
+    let puts = (0..10)
+        .map(|key| Change::Put { key: key.to_string().into(), value: vec![key; 20_000].into() });
+    client.batch(puts.collect(), options()).wait().unwrap();
+    node.ask_to_end("TERM");
+    node.start();
+    client.put("hot".into(), "1".into(), options()).wait().unwrap();
+    node.power().rule(&["stall read /data/state/*.sst*"]);
+    let gets = ["1", "2"].map(|key| client.get(key.into(), options()));
+    let deletes = client
+        .batch(["3", "4", "5"].map(|key| Change::Delete { key: key.into() }).into(), options());
+    wait_stalled(&node, 5);
+    let stale = CallOptions { consistency: kvcore::api::Consistency::Stale, ..options() };
+    assert!(client.get("hot".into(), stale).wait().unwrap().is_some());
+    node.power().rule(&[]);
+    assert!(gets.into_iter().all(|get| get.wait().unwrap().is_some()));
+    assert!(deletes.wait().unwrap().iter().all(Result::is_ok));
 }

@@ -9,7 +9,8 @@ use crate::types::Kind;
 
 #[tokio::test]
 async fn all_reads_are_done_and_few_at_once() {
-    let (readers, running, most) = (Readers::default(), AtomicUsize::new(0), AtomicUsize::new(0));
+    let (readers, running, most) =
+        (Readers::new(THREADS), AtomicUsize::new(0), AtomicUsize::new(0));
     let counts = Arc::new((running, most));
     let read = |number: usize| {
         let counts = Arc::clone(&counts);
@@ -31,7 +32,7 @@ async fn all_reads_are_done_and_few_at_once() {
 
 #[tokio::test]
 async fn a_read_that_panics_ends_no_other() {
-    let readers = Readers::default();
+    let readers = Readers::new(THREADS);
     let bad = || readers.read(|| -> Result<()> { panic!("on purpose") });
     for ended in join_all((0..2 * THREADS).map(|_| bad())).await {
         assert_eq!(ended.unwrap_err().kind(), Kind::Internal);
@@ -41,7 +42,7 @@ async fn a_read_that_panics_ends_no_other() {
 
 #[tokio::test]
 async fn what_nobody_waits_for_is_not_read() {
-    let readers = Readers::default();
+    let readers = Readers::new(THREADS);
     let hold = |_| {
         let (release, released) = mpsc::channel::<()>();
         let mut read = Box::pin(readers.read(move || Ok(released.recv().is_err())));

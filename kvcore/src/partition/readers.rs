@@ -1,4 +1,4 @@
-//! Reads of many keys, done by a few threads that may take their time.
+//! Bounded thread pools for reads that may wait for the disk.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,25 +9,42 @@ use tokio::sync::oneshot;
 
 use crate::types::{Error, Result};
 
-/// Threads for each sort of them: so many they keep busy, and no more.
+/// Threads for long reads, which are mostly bound by the CPU.
 const THREADS: usize = 2;
+/// Threads for point reads, which mostly wait for the disk.
+const POINT_THREADS: usize = 16;
 
-/// Room that a node has for reads of many keys. Scans have theirs apart: few of them, of much that is not in
-/// memory, keep everything busy that they are given.
-#[derive(Default)]
-pub(super) struct LongReads {
-    pub(super) scans: Readers,
-    pub(super) lookups: Readers,
+/// The pools of a node. Each kind of read has its own, so that none starves another.
+#[derive(Clone)]
+pub struct ReadPools {
+    /// For pages of scans.
+    pub scans: Readers,
+    /// For reads of many keys.
+    pub lookups: Readers,
+    pub(super) gets: Readers,
+    pub(super) apply: Readers,
+}
+
+impl Default for ReadPools {
+    fn default() -> ReadPools {
+        ReadPools {
+            scans: Readers::new(THREADS),
+            lookups: Readers::new(THREADS),
+            gets: Readers::new(POINT_THREADS),
+            apply: Readers::new(2 * POINT_THREADS),
+        }
+    }
 }
 
 /// The threads, and what waits for them. Cheap to clone.
-#[derive(Clone, Default)]
-pub(super) struct Readers(Arc<Mutex<Queue>>);
+#[derive(Clone)]
+pub struct Readers(Arc<Mutex<Queue>>);
 
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Weak<Waiting>>,
     threads: usize,
+    limit: usize,
 }
 
 /// A read until a thread takes it. It belongs to who waits for it, and goes with him if he gives up: what it holds may be
@@ -48,11 +65,15 @@ impl Queue {
 }
 
 impl Readers {
+    fn new(limit: usize) -> Readers {
+        Readers(Arc::new(Mutex::new(Queue { limit, ..Queue::default() })))
+    }
+
     /// Does something that reads a lot, when its turn has come. To be called inside the runtime.
     ///
     /// # Errors
     /// Those of `read`; `Internal` if it panicked.
-    pub(super) async fn read<T: Send + 'static>(
+    pub async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
@@ -63,7 +84,7 @@ impl Readers {
         let idle = {
             let mut queue = self.0.lock();
             queue.push(Arc::downgrade(&waiting));
-            let idle = queue.threads < THREADS;
+            let idle = queue.threads < queue.limit;
             queue.threads += usize::from(idle);
             idle
         };
@@ -97,5 +118,5 @@ impl Readers {
 }
 
 #[cfg(test)]
-#[path = "reads_test.rs"]
+#[path = "readers_test.rs"]
 mod tests;

@@ -1,0 +1,22 @@
+//! Keeps disk I/O off the threads that run Raft and the network.
+
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::types::{Error, Result};
+
+/// Runs something that waits for the disk.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
+        Err(Error::internal("work on files was interrupted").because(error))
+    })
+}
+
+/// The same for rare work that borrows or cannot await: the other tasks of this thread move to another one meanwhile.
+pub(crate) fn blocking_in_place<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
