@@ -68,7 +68,7 @@ pub struct Settings {
     /// How long followers wait for a silent leader before they may elect another, 0.1 to 10 [default: 1]
     #[arg(long, value_name = "SECONDS")]
     pub election_timeout: Option<Seconds>,
-    /// Memory for what is stored, in bytes or as in 512MiB: caches and unwritten tables, or all data in memory [default: 512MiB]
+    /// Memory for what is stored, in bytes or as in 512MiB: caches and unwritten tables, or all data in memory [default: 512MiB, at most a quarter of the cgroup's limit]
     #[arg(long, value_name = "BYTES")]
     pub memory_limit: Option<ByteSize>,
     /// What the log of all replicas may take [default: 1GiB]

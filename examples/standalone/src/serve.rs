@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kvcore::api::{Error, Kind, Node, NodeConfig, Op, Result};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::{Handle, Signals};
 
@@ -47,11 +48,20 @@ impl Serve {
         let config = self.settings.over(file).node_config()?;
         logging::begin("warn,kvcore=info,distkv=info,openraft=error")?;
 
+        raise_descriptor_limit();
         let (tell, events) = sync_channel(4);
         let ending = Ending::listen(tell.clone())?;
         let served = serve(config, tell, &events);
         ending.stop();
         served.map(|()| ExitCode::SUCCESS)
+    }
+}
+
+/// Raises the soft limit on open files to the hard one. Only the program does so: a host process owns its limits.
+fn raise_descriptor_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        tracing::warn!(%error, "the limit on open files was not raised");
     }
 }
 

@@ -410,6 +410,7 @@ fn open_state(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn Engine>> {
     let options = RocksOptions {
         memory_limit: memory_limit - 4 * table_bytes,
         compaction_rate: config.compaction_rate,
+        max_open_files: (crate::types::os::reserved_descriptors() / 2).max(16),
         ..RocksOptions::default()
     };
     Ok(Arc::new(BufferedEngine::new(DiskEngine::open(dir, options)?, table_bytes)?))

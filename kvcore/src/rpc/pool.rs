@@ -312,7 +312,9 @@ impl Inner {
             let Ok(hello) = hello::receive(&mut incoming).await else { return };
             let Some(inner) = pool.upgrade() else { return };
             let probe = hello.probe;
-            let admitted = inner.admit(hello).inspect_err(|error| inner.warn(error));
+            let allowed = if hello.node == 0 && !probe { door.check_client() } else { Ok(()) };
+            let admitted =
+                allowed.and_then(|()| inner.admit(hello)).inspect_err(|error| inner.warn(error));
             let answer = match &admitted {
                 Ok((caller, _)) => inner.hello(caller.bulk),
                 Err(error) => frame::Body::Failure(super::convert::failure(error)),

@@ -9,9 +9,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 
+use super::admission::Slot;
 use crate::rpc::activity::{Active, Activity};
+use crate::types::Result;
 
 /// How long whoever connects may take until the hello is said.
 const HELLO: Duration = Duration::from_secs(5);
@@ -44,7 +46,14 @@ impl Door {
 
     /// Notes that the hello was said and found good.
     pub(in crate::rpc) fn greeted(&self) {
+        self.0.slot.greeted();
+
         self.0.stage.send_replace(Stage::Greeted);
+    }
+
+    /// Checks that a client may keep this connection.
+    pub(in crate::rpc) fn check_client(&self) -> Result<()> {
+        self.0.slot.check_client()
     }
 }
 
@@ -59,6 +68,7 @@ impl Drop for Door {
 pub(super) struct Doorbell {
     stage: Arc<watch::Sender<Stage>>,
     activity: Activity,
+    slot: Arc<Slot>,
 }
 
 impl Doorbell {
@@ -74,8 +84,9 @@ impl Doorbell {
         first.then(|| Door(self.clone()))
     }
 
-    /// Notes that a plain call has come.
-    pub(super) fn visit(&self) {
+    /// Notes that a plain call has come, unless the connection is one too many.
+    pub(super) fn visit(&self) -> Result<()> {
+        self.slot.check_client()?;
         self.stage.send_if_modified(|stage| {
             let first = *stage == Stage::Connected;
             if first {
@@ -83,6 +94,7 @@ impl Doorbell {
             }
             first
         });
+        Ok(())
     }
 }
 
@@ -93,20 +105,15 @@ pub(super) struct Connection {
     bell: Doorbell,
     patience: BoxFuture<'static, ()>,
     over: bool,
-    _place: OwnedSemaphorePermit,
 }
 
 impl Connection {
-    pub(super) fn new(
-        tcp: TcpStream,
-        place: OwnedSemaphorePermit,
-        stop: watch::Receiver<bool>,
-    ) -> Connection {
+    pub(super) fn new(tcp: TcpStream, slot: Slot, stop: watch::Receiver<bool>) -> Connection {
         let stage = Arc::new(watch::Sender::new(Stage::Connected));
         let activity = Activity::default();
         let patience = Box::pin(patience(stage.subscribe(), activity.begin(), stop));
-        let bell = Doorbell { stage, activity };
-        Connection { tcp, bell, patience, over: false, _place: place }
+        let bell = Doorbell { stage, activity, slot: Arc::new(slot) };
+        Connection { tcp, bell, patience, over: false }
     }
 
     /// For those who serve what comes over it.

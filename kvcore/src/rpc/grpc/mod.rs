@@ -14,6 +14,7 @@ use super::message::Packet;
 use super::queue::Parcel;
 use crate::types::{Result, limits};
 
+mod admission;
 pub(super) mod client;
 mod connection;
 mod gate;

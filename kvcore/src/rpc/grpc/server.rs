@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::poll_fn;
+use std::os::fd::AsRawFd;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
@@ -21,6 +22,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
+use super::admission::Admission;
 use super::connection::{Connection, Door, Doorbell};
 use super::gate::Gate;
 use super::pings::{PING, PING_ANSWER, Pings};
@@ -34,8 +36,6 @@ use crate::rpc::message::peer_server::{Peer, PeerServer};
 use crate::rpc::message::{DESCRIPTORS, Packet};
 use crate::types::{Error, Kind, Result, limits};
 
-/// Connections one listener holds at once.
-const CONNECTIONS: usize = 4096;
 /// Plain calls that one connection may have under way. A link is one, for all its life.
 const STREAMS: u32 = 256;
 /// Headers of a request, in bytes.
@@ -75,7 +75,7 @@ pub(in crate::rpc) async fn serve(
         routes = routes
             .add_service(InterceptedService::new(kv, visit))
             .add_service(InterceptedService::new(ClusterServer::new(plain), visit))
-            .add_service(InterceptedService::new(health, visit));
+            .add_service(InterceptedService::new(health, visit_health));
         // Clients ask in either of two versions.
         let (one, alpha) = (reflection().build_v1(), reflection().build_v1alpha());
         match (one, alpha) {
@@ -138,8 +138,14 @@ async fn report(reporter: HealthReporter, mut serves: watch::Receiver<bool>) -> 
 /// Lets the connection know that plain calls come over it.
 fn visit(request: Request<()>) -> Result<Request<()>, Status> {
     if let Some(bell) = request.extensions().get::<Doorbell>() {
-        bell.visit();
+        bell.visit().map_err(|error| super::status::status(&error))?;
     }
+    Ok(request)
+}
+
+/// As [`visit`], but a health check is answered on an excess connection too, until its handshake timeout closes it.
+fn visit_health(request: Request<()>) -> Result<Request<()>, Status> {
+    drop(request.extensions().get::<Doorbell>().map(Doorbell::visit));
     Ok(request)
 }
 
@@ -150,7 +156,7 @@ async fn connections(
     gate: Gate,
     stop: watch::Receiver<bool>,
 ) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let admission = Admission::new();
     let mut tasks = JoinSet::new();
     let mut failing = false;
     let mut stopped = Box::pin(until(stop.clone()));
@@ -163,8 +169,8 @@ async fn connections(
         match accepted {
             Ok((tcp, _)) => {
                 // A connection too many is closed: its owner is told sooner than in the backlog.
-                let place = Arc::clone(&places).try_acquire_owned();
-                if let (Ok(place), Ok(())) = (place, tcp.set_nodelay(true)) {
+                let place = admission.admit(tcp.as_raw_fd());
+                if let (Some(place), Ok(())) = (place, tcp.set_nodelay(true)) {
                     let connection = Connection::new(tcp, place, stop.clone());
                     tasks.spawn(carry(connection, http.clone(), gate.clone(), stop.clone()));
                 }

@@ -1,6 +1,7 @@
 //! How much memory and disk a node may take for what it stores, and how fast it may move it.
 
 use crate::types::error::{Error, Kind, Result};
+use crate::types::os::cgroup_memory;
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -12,7 +13,8 @@ pub struct StorageConfig {
     /// Bytes of memory for the state. With a data directory: cached blocks, indexes and filters, and
     /// tables that are not written out yet. Without one: all keys and values, beyond which writes are
     /// answered `Overloaded`. The log's buffers come on top, up to 192 MiB under load. 16 MiB to 1 TiB.
-    /// Default: 512 MiB.
+    /// Default: 512 MiB,
+    /// or a quarter of the cgroup's memory limit if that is less.
     pub memory_limit: u64,
     /// Bytes that the Raft log of all replicas together may take, on disk or in memory. Half of it is
     /// for entries: beyond that the oldest are dropped, once they are in the state, and a replica that
@@ -34,7 +36,7 @@ pub struct StorageConfig {
 impl Default for StorageConfig {
     fn default() -> Self {
         StorageConfig {
-            memory_limit: 512 * MIB,
+            memory_limit: (cgroup_memory().unwrap_or(u64::MAX) / 4).clamp(16 * MIB, 512 * MIB),
             log_budget: GIB,
             disk_reserve: 256 * MIB,
             snapshot_rate: 16 * MIB,
