@@ -421,40 +421,6 @@ distkv_error *distkv_options_set_data_dir(distkv_options *options, const char *d
 distkv_error *distkv_options_add_join(distkv_options *options, const char *address);
 
 /**
- * Node: whether to found a cluster although there are addresses to join, if none of them belongs to
- * one. Default: false.
- *
- * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
- */
-distkv_error *distkv_options_set_bootstrap(distkv_options *options, bool bootstrap);
-
-/**
- * Node: how many partitions its cluster has, a power of two from 1 to 4096; fixed at the founding.
- * Default: 8 for a founder; a joining node takes what the cluster has.
- *
- * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
- */
-distkv_error *distkv_options_set_partitions(distkv_options *options, uint32_t partitions);
-
-/**
- * Node: how many nodes hold each partition, 1 to 9; fixed at the founding. Default: 3 for a founder;
- * a joining node takes what the cluster has.
- *
- * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
- */
-distkv_error *distkv_options_set_replication_factor(distkv_options *options,
-                                                    uint32_t replication_factor);
-
-/**
- * Node: how many virtual nodes a node of weight 1 has on the ring, 1 to 4096; fixed at the founding.
- * Default: 64 for a founder; a joining node takes what the cluster has.
- *
- * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
- */
-distkv_error *distkv_options_set_vnodes(distkv_options *options,
-                                        uint32_t vnodes);
-
-/**
  * Node: its failure zone (rack, data centre). A zone repeats among the nodes of a partition only
  * when no other is left. Default: none. The text is copied.
  *
@@ -579,6 +545,58 @@ distkv_error *distkv_options_set_max_dead_fraction(distkv_options *options,
  */
 distkv_error *distkv_options_set_timeout_ms(distkv_options *options,
                                             uint32_t timeout_ms);
+
+/**
+ * Node: create a cluster once this many nodes are up, every address to join answers, and none belongs to a
+ * cluster. Give all nodes the same value and addresses. Default: not set. Since API version 2.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_bootstrap_expect(distkv_options *options,
+                                                  uint32_t nodes);
+
+/**
+ * Node: whether to found a cluster although there are addresses to join, if none of them belongs to
+ * one. Default: false.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_bootstrap(distkv_options *options, bool bootstrap);
+
+/**
+ * Node: how many partitions its cluster has, a power of two from 1 to 4096; fixed at the founding.
+ * Default: 8 for a founder; a joining node takes what the cluster has.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_partitions(distkv_options *options, uint32_t partitions);
+
+/**
+ * Node: how many nodes hold each partition, 1 to 9; fixed at the founding. Default: 3 for a founder;
+ * a joining node takes what the cluster has.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_replication_factor(distkv_options *options,
+                                                    uint32_t replication_factor);
+
+/**
+ * Node: how many virtual nodes a node of weight 1 has on the ring, 1 to 4096; fixed at the founding.
+ * Default: 64 for a founder; a joining node takes what the cluster has.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_vnodes(distkv_options *options,
+                                        uint32_t vnodes);
+
+/**
+ * Node: the feature level of a new cluster; a lower one lets older versions join. Default: the highest
+ * supported. Since API version 2.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_feature_level(distkv_options *options,
+                                               uint32_t level);
 
 /**
  * Call: a put or delete is done only if the key has this revision; an absent key has revision 0. Else it
@@ -1388,6 +1406,25 @@ distkv_future *distkv_client_transfer_async(const distkv_client *client,
                                             uint32_t partition,
                                             const char *node,
                                             const distkv_options *options);
+
+/**
+ * Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
+ * open the data. Calling it again changes nothing. Since API version 2.
+ *
+ * @param options The call's settings (timeout), NULL for the client's. Read during the call only.
+ * @return NULL; DISTKV_INVALID_ARGUMENT while a member runs an older version, DISTKV_UNAVAILABLE while one is
+ * down. Thread-safe.
+ */
+distkv_error *distkv_client_finalize_upgrade(const distkv_client *client,
+                                             const distkv_options *options);
+
+/**
+ * Begins distkv_client_finalize_upgrade and returns at once. The arguments are the same.
+ *
+ * @return A future, never NULL; distkv_future_error says how it went. Thread-safe.
+ */
+distkv_future *distkv_client_finalize_upgrade_async(const distkv_client *client,
+                                                    const distkv_options *options);
 
 /**
  * Changes how eagerly the cluster moves replicas and what it takes for dead: whatever of

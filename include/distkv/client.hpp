@@ -295,6 +295,20 @@ public:
         });
     }
 
+    /// Raises the feature level, after all nodes were upgraded. Older versions can then neither join nor open the data.
+    result<void> finalize_upgrade(time_limit timeout = {}) const
+    {
+        return detail::outcome(detail::settings(timeout).call([&](const distkv_options *settings) {
+            return distkv_client_finalize_upgrade(handle(), settings);
+        }));
+    }
+    future<void> finalize_upgrade_async(time_limit timeout = {}) const
+    {
+        return detail::begin(timeout, detail::take_nothing, [&](const distkv_options *settings) {
+            return distkv_client_finalize_upgrade_async(handle(), settings);
+        });
+    }
+
     /// Closes the client: calls under way end, later ones answer errc::closed. Others go on.
     result<void> close() const { return detail::outcome(distkv_client_close(handle())); }
 

@@ -92,6 +92,8 @@ struct node_options {
     time_limit timeout = {};
     std::optional<std::chrono::milliseconds> heartbeat_interval = {};
     std::optional<std::chrono::milliseconds> election_timeout = {};
+    std::optional<std::uint32_t> bootstrap_expect = {};
+    std::optional<std::uint32_t> feature_level = {};
 };
 
 /// What client::tune changes of a cluster; what is not set stays as it is. Bounds stand in distkv.h.

@@ -62,6 +62,8 @@ public:
         set(distkv_options_set_partitions, options.partitions);
         set(distkv_options_set_replication_factor, options.replication_factor);
         set(distkv_options_set_vnodes, options.vnodes);
+        set(distkv_options_set_bootstrap_expect, options.bootstrap_expect);
+        set(distkv_options_set_feature_level, options.feature_level);
         text(distkv_options_set_zone, options.zone);
         set(distkv_options_set_weight, options.weight);
         set(distkv_options_set_memory_limit, options.memory_limit);

@@ -24,3 +24,5 @@ class Settings(TypedDict, total=False):
     compaction_rate: int | None
     heartbeat_interval: float | None
     election_timeout: float | None
+    bootstrap_expect: int | None
+    feature_level: int | None

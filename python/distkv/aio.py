@@ -270,6 +270,10 @@ class Client:
         """Has a partition led by another one of the nodes that hold it."""
         await self._client.transfer(partition, node, timeout=timeout)
 
+    async def finalize_upgrade(self, *, timeout: float | None = None) -> None:
+        """Raises the feature level, after all nodes were upgraded."""
+        await self._client.finalize_upgrade(timeout=timeout)
+
     async def tune(
         self,
         *,

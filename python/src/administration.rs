@@ -123,6 +123,20 @@ impl Client {
         })
     }
 
+    /// Raises the feature level, after all nodes were upgraded. Older versions can then neither join nor open the data.
+    /// InvalidArgumentError while a member runs an older version, UnavailableError while one is down.
+    #[pyo3(signature = (*, timeout=None))]
+    fn finalize_upgrade<'py>(
+        &self,
+        py: Python<'py>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            self.call(py, move |client| client.finalize_upgrade(options), nothing)
+        })
+    }
+
     /// Changes how eagerly the cluster moves replicas and what it takes for dead, as far as it is told;
     /// what it is then. `Tuning` says what each means. `dead_node_timeout` is in seconds.
     ///

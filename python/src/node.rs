@@ -41,6 +41,9 @@ impl Resource for api::Node {
 ///     None: 8, 3 and 64 for a founder, the cluster's for a node that joins.
 /// advertise: `HOST:PORT` that others are told to dial. None: the address listened on.
 /// bootstrap: found a cluster although there are addresses to join, if none belongs to one.
+/// bootstrap_expect: create a cluster once this many nodes are up, every address to join answers, and none
+///     belongs to a cluster. Give all nodes the same value and addresses.
+/// feature_level: the feature level of a new cluster; a lower one lets older versions join.
 /// zone: the failure zone (rack, data centre) of this node.
 /// weight: its share of the data against others', 0.01 to 100.
 /// start_timeout: seconds that starting may take.
@@ -108,7 +111,8 @@ impl Settings {
         data_dir=None, *, listen="127.0.0.1:0", join=Vec::new(), partitions=None,
         replication_factor=None, vnodes=None, advertise=None, bootstrap=false, zone=None,
         weight=1.0, start_timeout=60.0, memory_limit=None, log_budget=None, disk_reserve=None,
-        snapshot_rate=None, compaction_rate=None, heartbeat_interval=None, election_timeout=None
+        snapshot_rate=None, compaction_rate=None, heartbeat_interval=None, election_timeout=None,
+        bootstrap_expect=None, feature_level=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     fn new(
@@ -131,6 +135,8 @@ impl Settings {
         compaction_rate: Option<i64>,
         heartbeat_interval: Option<f64>,
         election_timeout: Option<f64>,
+        bootstrap_expect: Option<i64>,
+        feature_level: Option<i64>,
     ) -> PyResult<Settings> {
         guard(py, || {
             let default = StorageConfig::default();
@@ -150,6 +156,8 @@ impl Settings {
                 data_dir,
                 join,
                 bootstrap,
+                bootstrap_expect: convert::setting(py, "bootstrap_expect", bootstrap_expect)?,
+                feature_level: convert::setting(py, "feature_level", feature_level)?,
                 founding: Founding {
                     partitions: convert::setting(py, "partitions", partitions)?,
                     replication_factor: convert::setting(
@@ -187,7 +195,8 @@ impl Node {
         listen='127.0.0.1:0', join=(), partitions=None, replication_factor=None, vnodes=None, \
         advertise=None, bootstrap=False, zone=None, weight=1.0, start_timeout=60.0, \
         memory_limit=None, log_budget=None, disk_reserve=None, snapshot_rate=None, \
-        compaction_rate=None, heartbeat_interval=None, election_timeout=None)")]
+        compaction_rate=None, heartbeat_interval=None, election_timeout=None, \
+        bootstrap_expect=None, feature_level=None)")]
     fn start(
         py: Python<'_>,
         args: &Bound<'_, PyTuple>,

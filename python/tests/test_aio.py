@@ -77,6 +77,7 @@ def test_verbs(run: Callable[..., None], own: bytes) -> None:
         assert (await db.tune()).moves_per_node > 0
         member = (await db.members())[0].id
         await db.transfer(0, member)
+        await db.finalize_upgrade()
         for refused in (db.leave("1" * 16), db.remove("1" * 16)):
             with pytest.raises(distkv.NotFoundError):
                 await refused

@@ -266,6 +266,38 @@ fn transfer(
     Ok(client.transfer(partition, node_id(node)?, distkv_options::for_call(options)))
 }
 
+/// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
+/// open the data. Calling it again changes nothing. Since API version 2.
+///
+/// @param options The call's settings (timeout), NULL for the client's. Read during the call only.
+/// @return NULL; DISTKV_INVALID_ARGUMENT while a member runs an older version, DISTKV_UNAVAILABLE while one is
+/// down. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_finalize_upgrade(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| finalize_upgrade(client, options)))
+}
+
+/// Begins distkv_client_finalize_upgrade and returns at once. The arguments are the same.
+///
+/// @return A future, never NULL; distkv_future_error says how it went. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_finalize_upgrade_async(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| finalize_upgrade(client, options), Ok)
+}
+
+fn finalize_upgrade(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> Result<Op<()>> {
+    Ok(distkv_client::get(client)?.finalize_upgrade(distkv_options::for_call(options)))
+}
+
 /// Changes how eagerly the cluster moves replicas and what it takes for dead: whatever of
 /// distkv_options_set_moves_per_node, _move_rate, _paused, _dead_node_timeout_ms and _max_dead_fraction was
 /// set in the options. The rest stays as it is.

@@ -35,6 +35,7 @@ pub mod bytes;
 
 pub mod options;
 
+pub mod bootstrap_options;
 pub mod call_options;
 
 pub mod node;

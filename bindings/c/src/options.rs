@@ -16,7 +16,7 @@ use crate::{bytes, guard, handles};
 /// ignores it.
 #[derive(Default)]
 pub struct distkv_options {
-    node: NodeConfig,
+    pub(crate) node: NodeConfig,
     tuning: Retune,
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
@@ -152,67 +152,6 @@ pub extern "C" fn distkv_options_add_join(
 ) -> *mut distkv_error {
     set(options, |options| {
         options.node.join.push(bytes::text(address, "address")?);
-        Ok(())
-    })
-}
-
-/// Node: whether to found a cluster although there are addresses to join, if none of them belongs to
-/// one. Default: false.
-///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
-#[unsafe(no_mangle)]
-pub extern "C" fn distkv_options_set_bootstrap(
-    options: *mut distkv_options,
-    bootstrap: bool,
-) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.bootstrap = bootstrap;
-        Ok(())
-    })
-}
-
-/// Node: how many partitions its cluster has, a power of two from 1 to 4096; fixed at the founding.
-/// Default: 8 for a founder; a joining node takes what the cluster has.
-///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
-#[unsafe(no_mangle)]
-pub extern "C" fn distkv_options_set_partitions(
-    options: *mut distkv_options,
-    partitions: u32,
-) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.founding.partitions = Some(narrow("partitions", partitions)?);
-        Ok(())
-    })
-}
-
-/// Node: how many nodes hold each partition, 1 to 9; fixed at the founding. Default: 3 for a founder;
-/// a joining node takes what the cluster has.
-///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
-#[unsafe(no_mangle)]
-pub extern "C" fn distkv_options_set_replication_factor(
-    options: *mut distkv_options,
-    replication_factor: u32,
-) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.founding.replication_factor =
-            Some(narrow("replication_factor", replication_factor)?);
-        Ok(())
-    })
-}
-
-/// Node: how many virtual nodes a node of weight 1 has on the ring, 1 to 4096; fixed at the founding.
-/// Default: 64 for a founder; a joining node takes what the cluster has.
-///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
-#[unsafe(no_mangle)]
-pub extern "C" fn distkv_options_set_vnodes(
-    options: *mut distkv_options,
-    vnodes: u32,
-) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.founding.vnodes = Some(vnodes);
         Ok(())
     })
 }
@@ -460,7 +399,7 @@ pub(crate) fn set(
 }
 
 /// A number that is wider in C than here, so that a wrong one is told and not cut off.
-fn narrow<T: TryFrom<u32>>(name: &'static str, value: u32) -> Result<T> {
+pub(crate) fn narrow<T: TryFrom<u32>>(name: &'static str, value: u32) -> Result<T> {
     T::try_from(value).map_err(|_| {
         Error::new(Kind::InvalidArgument, "setting out of range")
             .with("setting", name)

@@ -2,6 +2,7 @@ use std::path::Path;
 use std::ptr;
 
 use super::*;
+use crate::bootstrap_options::*;
 use crate::error::{DISTKV_INVALID_ARGUMENT, DISTKV_OK, distkv_error_code, distkv_error_free};
 
 fn code(error: *mut distkv_error) -> i32 {

@@ -88,6 +88,16 @@ impl ClientHandle {
         call(cancel, transfer).await
     }
 
+    /// Raises the feature level, after all nodes were upgraded. Older versions can then neither join nor open the data.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn finalize_upgrade(
+        &self,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<(), CallError> {
+        call(cancel, || Ok(self.client.finalize_upgrade(options.options()?))).await
+    }
+
     /// Changes how eagerly the cluster moves replicas and what it takes for dead, as far as it is told; what it is then.
     #[uniffi::method(default(cancel = None))]
     pub async fn tune(

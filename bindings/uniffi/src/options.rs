@@ -63,6 +63,12 @@ pub struct NodeOptions {
     /// How long followers wait for a silent leader before they may elect another. None: a second.
     #[uniffi(default = None)]
     pub election_timeout_ms: Option<i64>,
+    /// Create a cluster once this many nodes are up and none belongs to one.
+    #[uniffi(default = None)]
+    pub bootstrap_expect: Option<i64>,
+    /// The feature level of a new cluster.
+    #[uniffi(default = None)]
+    pub feature_level: Option<i64>,
 }
 
 impl NodeOptions {
@@ -83,6 +89,8 @@ impl NodeOptions {
             data_dir: self.data_dir.map(Into::into),
             join: self.join,
             bootstrap: self.bootstrap,
+            bootstrap_expect: given_if_any("bootstrap_expect", self.bootstrap_expect)?,
+            feature_level: given_if_any("feature_level", self.feature_level)?,
             founding: Founding {
                 partitions: given_if_any("partitions", self.partitions)?,
                 replication_factor: given_if_any("replication_factor", self.replication_factor)?,

@@ -26,6 +26,8 @@ const EVERYTHING: &str = r#"
     in_memory = false
     join = ["a:1", "b:2"]
     bootstrap = true
+    bootstrap_expect = 2
+    feature_level = 0
     partitions = 128
     replication_factor = 5
     vnodes = 32
@@ -50,6 +52,8 @@ fn a_file_says_what_flags_say() {
         "--in-memory=false",
         "--join=a:1,b:2",
         "--bootstrap",
+        "--bootstrap-expect=2",
+        "--feature-level=0",
         "--partitions=128",
         "--replication-factor=5",
         "--vnodes=32",

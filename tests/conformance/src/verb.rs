@@ -145,6 +145,8 @@ pub struct Settings {
     join: Vec<String>,
     #[serde(default)]
     bootstrap: bool,
+    bootstrap_expect: Option<u16>,
+    feature_level: Option<u8>,
     partitions: Option<u16>,
     replication_factor: Option<u8>,
     vnodes: Option<u32>,
@@ -401,6 +403,8 @@ impl TryFrom<Settings> for NodeConfig {
             data_dir: given.data_dir,
             join: given.join,
             bootstrap: given.bootstrap,
+            bootstrap_expect: given.bootstrap_expect,
+            feature_level: given.feature_level,
             founding: Founding {
                 partitions: given.partitions,
                 replication_factor: given.replication_factor,

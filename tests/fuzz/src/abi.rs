@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
 use distkv_abi::administration::*;
 use distkv_abi::answers::*;
+use distkv_abi::bootstrap_options::*;
 use distkv_abi::bytes::*;
 use distkv_abi::client::*;
 use distkv_abi::error::*;

@@ -1,5 +1,6 @@
 //! The settings of the C ABI, with any value.
 
+use distkv_abi::bootstrap_options::*;
 use distkv_abi::call_options::*;
 use distkv_abi::error::distkv_error;
 use distkv_abi::options::*;

@@ -75,6 +75,8 @@ static const struct {
     {.name = "partitions", .u32 = distkv_options_set_partitions},
     {.name = "replication_factor", .u32 = distkv_options_set_replication_factor},
     {.name = "vnodes", .u32 = distkv_options_set_vnodes},
+    {.name = "bootstrap_expect", .u32 = distkv_options_set_bootstrap_expect},
+    {.name = "feature_level", .u32 = distkv_options_set_feature_level},
     {.name = "zone", .text = distkv_options_set_zone},
     {.name = "weight", .fraction = distkv_options_set_weight},
     {.name = "memory_limit", .u64 = distkv_options_set_memory_limit},

@@ -209,6 +209,8 @@ static void administration(const distkv::node &node, const distkv::client &clien
     CHECK(client.leave(nobody).error().code() == distkv::errc::not_found);
     CHECK(client.remove(nobody, true).error().code() == distkv::errc::not_found);
     CHECK(client.transfer(0, nobody).error().code() == distkv::errc::not_found);
+    client.finalize_upgrade().value();
+    client.finalize_upgrade_async().get().value();
     CHECK(!node.wait_departed(1ms).value());
 }
 

@@ -367,6 +367,8 @@ private:
         with_.read("partitions", options.partitions);
         with_.read("replication_factor", options.replication_factor);
         with_.read("vnodes", options.vnodes);
+        with_.read("bootstrap_expect", options.bootstrap_expect);
+        with_.read("feature_level", options.feature_level);
         with_.read("zone", options.zone);
         with_.read("weight", options.weight);
         with_.read("memory_limit", options.memory_limit);

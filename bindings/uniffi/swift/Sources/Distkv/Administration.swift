@@ -54,6 +54,12 @@ extension Client {
         }
     }
 
+    /// Raises the feature level, after all nodes were upgraded. Older versions can then neither join nor open the data.
+    public func finalizeUpgrade(timeout: Duration? = nil) async throws {
+        let options = CallOptions(changing: timeout)
+        try await call { try await self.handle.finalizeUpgrade(options: options, cancel: $0) }
+    }
+
     /// Changes how eagerly the cluster moves replicas and what it takes for dead, as far as it is told; what it is then.
     /// `Tuning` says what each means.
     @discardableResult

@@ -45,6 +45,9 @@ public final class Node: Sendable {
     ///     above the round trip between nodes. `nil`: a quarter of `electionTimeout`.
     ///   - electionTimeout: how long followers wait for a silent leader before they may elect another, 100 ms to
     ///     10 s. `nil`: 1 s.
+    ///   - bootstrapExpect: create a cluster once this many nodes are up, every address to join answers, and none
+    ///     belongs to a cluster. Give all nodes the same value and addresses.
+    ///   - featureLevel: the feature level of a new cluster; a lower one lets older versions join.
     public static func start(
         dataDir: String? = nil,
         listen: String = "127.0.0.1:0",
@@ -63,7 +66,9 @@ public final class Node: Sendable {
         snapshotRate: Int? = nil,
         compactionRate: Int? = nil,
         heartbeatInterval: Duration? = nil,
-        electionTimeout: Duration? = nil
+        electionTimeout: Duration? = nil,
+        bootstrapExpect: Int? = nil,
+        featureLevel: Int? = nil
     ) async throws -> Node {
         let options = NodeOptions(
             dataDir: dataDir, listen: listen, join: join, advertise: advertise, bootstrap: bootstrap,
@@ -72,7 +77,8 @@ public final class Node: Sendable {
             memoryLimit: memoryLimit.map(Int64.init), logBudget: logBudget.map(Int64.init),
             diskReserve: diskReserve.map(Int64.init), snapshotRate: snapshotRate.map(Int64.init),
             compactionRate: compactionRate.map(Int64.init), heartbeatIntervalMs: heartbeatInterval?.milliseconds,
-            electionTimeoutMs: electionTimeout?.milliseconds)
+            electionTimeoutMs: electionTimeout?.milliseconds, bootstrapExpect: bootstrapExpect.map(Int64.init),
+            featureLevel: featureLevel.map(Int64.init))
         return Node(try await call { try await NodeHandle.start(options: options, cancel: $0) })
     }
 

@@ -217,6 +217,8 @@ extension Node {
         let compactionRate = try with.int("compaction_rate")
         let heartbeatInterval = try with.time("heartbeat_interval_ms")
         let electionTimeout = try with.time("election_timeout_ms")
+        let bootstrapExpect = try with.int("bootstrap_expect")
+        let featureLevel = try with.int("feature_level")
         return {
             .node(
                 try await Node.start(
@@ -224,7 +226,8 @@ extension Node {
                     partitions: partitions, replicationFactor: replicationFactor, vnodes: vnodes, zone: zone,
                     weight: weight, startTimeout: timeout, memoryLimit: memoryLimit, logBudget: logBudget,
                     diskReserve: diskReserve, snapshotRate: snapshotRate, compactionRate: compactionRate,
-                    heartbeatInterval: heartbeatInterval, electionTimeout: electionTimeout))
+                    heartbeatInterval: heartbeatInterval, electionTimeout: electionTimeout,
+                    bootstrapExpect: bootstrapExpect, featureLevel: featureLevel))
         }
     }
 }

@@ -7,6 +7,7 @@ final class NodeTests: XCTestCase {
         defer { try? FileManager.default.removeItem(at: directory) }
         let first = try await Client.open(directory.path)
         try await first.put("key", "value")
+        try await first.finalizeUpgrade()
         let node = try await first.status().node
         try await first.close()
         let second = try await Client.open(directory.path)

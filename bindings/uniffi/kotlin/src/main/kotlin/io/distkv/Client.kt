@@ -331,6 +331,10 @@ public class Client internal constructor(
     public suspend fun transfer(partition: Int, node: String, timeout: Duration? = null): Unit =
         awaited { handle.transfer(partition.toLong(), node, changing(timeout)) }
 
+    /** Raises the feature level, after all nodes were upgraded. Older versions can then neither join nor open the data. */
+    public suspend fun finalizeUpgrade(timeout: Duration? = null): Unit =
+        awaited { handle.finalizeUpgrade(changing(timeout)) }
+
     /**
      * Changes how eagerly the cluster moves replicas and what it takes for dead, as far as it is told; what it is then.
      * [Tuning] says what each means.

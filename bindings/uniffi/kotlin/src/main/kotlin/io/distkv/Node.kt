@@ -56,6 +56,9 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
          * @param join `HOST:PORT` of members, any of which is asked to let this node in.
          * @param advertise `HOST:PORT` that others are told to dial. `null`: the address listened on.
          * @param bootstrap found a cluster although there are addresses to join, if none belongs to one.
+         * @param bootstrapExpect create a cluster once this many nodes are up, every address to join answers, and none
+         * belongs to a cluster. Give all nodes the same value and addresses.
+         * @param featureLevel the feature level of a new cluster; a lower one lets older versions join.
          * @param partitions what the cluster is founded with, or must be; a power of two. `null`: 8, or the cluster's.
          * @param replicationFactor the same; `null`: 3, or the cluster's.
          * @param vnodes the same; `null`: 64, or the cluster's.
@@ -92,6 +95,8 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
             compactionRate: Long? = null,
             heartbeatInterval: Duration? = null,
             electionTimeout: Duration? = null,
+            bootstrapExpect: Int? = null,
+            featureLevel: Int? = null,
         ): Node {
             val options = NodeOptions(
                 dataDir = dataDir,
@@ -112,6 +117,8 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 compactionRate = compactionRate,
                 heartbeatIntervalMs = heartbeatInterval?.milliseconds(),
                 electionTimeoutMs = electionTimeout?.milliseconds(),
+                bootstrapExpect = bootstrapExpect?.toLong(),
+                featureLevel = featureLevel?.toLong(),
             )
             return Node(awaited { NodeHandle.start(options) }).also(Running::add)
         }

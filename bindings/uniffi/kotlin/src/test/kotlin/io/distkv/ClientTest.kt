@@ -140,6 +140,7 @@ class ClientTest {
 
     @Test
     fun `bad input is refused by name, before anything happens`() = runBlocking {
+        db.finalizeUpgrade()
         val errors = listOf(
             assertThrows<DistkvException.InvalidArgument> { db.get("") },
             assertThrows<DistkvException.TooLarge> { db.get(ByteArray(16 * 1024 + 1)) },
