@@ -26,7 +26,8 @@ read -r version source < <(source_of_crate)
 # Position-independent: what is linked into a shared library (libdistkv.so, the Python module) must be.
 # Each function has a section of its own, so that the linker leaves out what nobody calls: a sixth of the library.
 # The name says both, because an archive without them may lie in an older cache.
-target=$cache/rocksdb-$version-$(uname -m)-pic-sections
+compiled=$cache/rocksdb-$version-$(uname -m)-pic-sections
+target=$compiled-no-destructors
 if [ -f "$target/lib/librocksdb.a" ]; then
     printf '%s\n' "$target"
     exit 0
@@ -41,29 +42,41 @@ if [ -f "$target/lib/librocksdb.a" ]; then
     exit 0
 fi
 
-portable=1
-[ "$(uname -m)" = x86_64 ] && portable=x86-64-v2 # SSE4.2: hardware CRC32C
+if [ ! -f "$compiled/lib/librocksdb.a" ]; then
+    portable=1
+    [ "$(uname -m)" = x86_64 ] && portable=x86-64-v2 # SSE4.2: hardware CRC32C
 
-build=$target.build
-printf 'building RocksDB (%s) once into %s: about 6 minutes on 2 cores\n' "$version" "$target" >&2
-mkdir -p "$build"
-cmake -S "$source/rocksdb" -B "$build" -G Ninja \
-    -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ \
-    -DWITH_GFLAGS=OFF -DWITH_TESTS=OFF -DWITH_ALL_TESTS=OFF -DWITH_TOOLS=OFF \
-    -DWITH_CORE_TOOLS=OFF -DWITH_BENCHMARK_TOOLS=OFF -DWITH_TRACE_TOOLS=OFF \
-    -DROCKSDB_BUILD_SHARED=OFF -DWITH_LZ4=ON -DPORTABLE="$portable" -DFAIL_ON_WARNINGS=OFF \
-    -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_CXX_FLAGS='-ffunction-sections -fdata-sections' \
-    -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=12 >"$build.log" 2>&1 &&
-    ninja -C "$build" rocksdb >>"$build.log" 2>&1 || {
-    tail -n 40 "$build.log" >&2
-    printf 'RocksDB did not build; the whole log is in %s\n' "$build.log" >&2
-    exit 1
-}
+    build=$compiled.build
+    printf 'building RocksDB (%s) once into %s: about 6 minutes on 2 cores\n' "$version" "$compiled" >&2
+    mkdir -p "$build"
+    cmake -S "$source/rocksdb" -B "$build" -G Ninja \
+        -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ \
+        -DWITH_GFLAGS=OFF -DWITH_TESTS=OFF -DWITH_ALL_TESTS=OFF -DWITH_TOOLS=OFF \
+        -DWITH_CORE_TOOLS=OFF -DWITH_BENCHMARK_TOOLS=OFF -DWITH_TRACE_TOOLS=OFF \
+        -DROCKSDB_BUILD_SHARED=OFF -DWITH_LZ4=ON -DPORTABLE="$portable" -DFAIL_ON_WARNINGS=OFF \
+        -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_CXX_FLAGS='-ffunction-sections -fdata-sections' \
+        -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=12 >"$build.log" 2>&1 &&
+        ninja -C "$build" rocksdb >>"$build.log" 2>&1 || {
+        tail -n 40 "$build.log" >&2
+        printf 'RocksDB did not build; the whole log is in %s\n' "$build.log" >&2
+        exit 1
+    }
 
-# The archive appears last and at once: its presence means that all of it is there.
+    # The archive appears last and at once: its presence means that all of it is there.
+    mkdir -p "$compiled/lib"
+    cp -r "$source/rocksdb/include" "$compiled/"
+    cp "$build/librocksdb.a" "$compiled/lib/librocksdb.a.new"
+    mv "$compiled/lib/librocksdb.a.new" "$compiled/lib/librocksdb.a"
+    rm -rf "$build" "$build.log"
+fi
+
+# RocksDB's static objects must outlive exit(): the host may close a node in a later exit handler, or still be opening one
+# on another thread. So their destructors are registered with a function that ignores them.
 mkdir -p "$target/lib"
-cp -r "$source/rocksdb/include" "$target/"
-cp "$build/librocksdb.a" "$target/lib/librocksdb.a.new"
+ln -sfn "$compiled/include" "$target/include"
+objcopy --redefine-sym __cxa_atexit=rocksdb_ignore_destructor "$compiled/lib/librocksdb.a" "$target/lib/librocksdb.a.new"
+clang -x c -c -O2 -fPIC -fvisibility=hidden -o "$target/ignore_destructor.o" - \
+    <<<'int rocksdb_ignore_destructor(void (*destructor)(void *), void *object, void *library) { return 0; }'
+ar rs "$target/lib/librocksdb.a.new" "$target/ignore_destructor.o"
 mv "$target/lib/librocksdb.a.new" "$target/lib/librocksdb.a"
-rm -rf "$build" "$build.log"
 printf '%s\n' "$target"

@@ -32,6 +32,7 @@ mod opening;
 mod program;
 mod ring;
 mod scan;
+mod thread_exit;
 mod update;
 mod wait;
 

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::fork;
 use super::op::{Finish, Op};
 use super::options::{CallOptions, ClientOptions, ScanOptions};
-use super::runtime::Runtime;
+use super::runtime::{Runtime, enter};
 use super::scan::Scan;
 use super::system;
 use crate::client::{self, Found, Router, Waiter, Way};
@@ -194,8 +194,8 @@ impl Client {
         if let Err(error) = self.check_open() {
             return Ok(Op::ready(Err(error)));
         }
+        let Some(_inside) = enter(&self.0.handle) else { return Err(pair) };
         let (put, finish) = Op::joint(&self.0.handle);
-        let _inside = self.0.handle.enter();
         let waiter = || -> Box<dyn Waiter> { Box::new(Put { finish, _client: self.clone() }) };
         let sending = self.0.client.put_for(waiter, pair, timeout)?;
         put.hold(sending);
@@ -322,12 +322,12 @@ impl Client {
         }
         // Each of the futures around it would hold it twice, and is moved as a whole.
         let mut work = Box::pin(work(self.0.client.clone()));
-        if at_once {
-            // On this very thread, which is the shortest way to what lies in this process.
-            let _inside = self.0.handle.enter();
-            if let Some(result) = work.as_mut().now_or_never() {
-                return Op::ready(result);
-            }
+        // On this very thread, which is the shortest way to what lies in this process.
+        if at_once
+            && let Some(_inside) = enter(&self.0.handle)
+            && let Some(result) = work.as_mut().now_or_never()
+        {
+            return Op::ready(result);
         }
         Op::spawn(&self.0.handle, self.clone().unless_closed(work))
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::signal::{SigSet, Signal};
 use parking_lot::Mutex;
 
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, EnterGuard, Handle};
 
 use super::callbacks::Row;
 use super::fork;
@@ -94,6 +94,12 @@ pub(super) fn keep_pipes_quiet() {
     if let Err(error) = quiet.thread_block() {
         tracing::warn!(%error, "SIGPIPE is not blocked on a thread of the library");
     }
+}
+
+/// Enters a runtime on the caller's thread; `None` in an exit handler, where tokio's thread-local state is gone.
+pub(super) fn enter(handle: &Handle) -> Option<EnterGuard<'_>> {
+    let gone = Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed());
+    (!gone).then(|| handle.enter())
 }
 
 impl Drop for Runtime {

@@ -1,8 +1,14 @@
 //! The real clock and the real source of randomness.
 
+use std::cell::RefCell;
+use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rand::rngs::{StdRng, SysRng};
+use rand::{Rng, SeedableRng};
+
+use super::fork;
 use crate::types::{Clock, Entropy, Seam};
 
 /// The machine's clocks and the operating system's randomness.
@@ -28,9 +34,21 @@ impl Clock for System {
     }
 }
 
+thread_local! {
+    /// Unlike `rand`'s own generator, it is seeded again after a fork and has no destructor, so exit handlers can use it.
+    static RANDOM: RefCell<ManuallyDrop<Option<(u64, StdRng)>>> = const { RefCell::new(ManuallyDrop::new(None)) };
+}
+
 impl Entropy for System {
     fn next_u64(&self) -> u64 {
-        rand::random()
+        RANDOM.with_borrow_mut(|random| {
+            let generation = fork::generation();
+            if random.as_ref().is_none_or(|(seeded_in, _)| *seeded_in != generation) {
+                **random =
+                    StdRng::try_from_rng(&mut SysRng).ok().map(|seeded| (generation, seeded));
+            }
+            random.as_mut().map_or_else(rand::random, |(_, random)| random.next_u64())
+        })
     }
 }
 

@@ -12,6 +12,7 @@ const UNSAFE: &[&str] = &[
     "examples/standalone/src/memory.rs",
     "kvcore/src/api/fork.rs",
     "python/src/buffer.rs",
+    "python/src/thread_exit.rs",
     "tests/sim/src/machine/calls.rs",
     "tests/sim/src/machine/files.rs",
     "tests/sim/src/machine/names.rs",
