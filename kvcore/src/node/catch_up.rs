@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::core::Core;
+use super::space::Level;
 use crate::metadata::Change;
 use crate::types::ReplicaId;
 
@@ -53,8 +54,14 @@ pub(super) async fn run(core: Arc<Core>) {
                 continue;
             }
             let mut progress = before.remove(&target.id).unwrap_or_default();
-            progress
-                .sample(group.lag_of(target.id), core.storage.staging().sent(group.tag().group));
+            let staging = core.storage.staging();
+            let sent = staging.sent(group.tag().group);
+            // Waiting for this node, or behind other snapshots that the target receives, is not the target's fault.
+            let incoming = state.moves.values().filter(|other| other.leads_to(target.node)).count();
+            let limit = if incoming > 1 { limit * INSTALLING } else { limit };
+            if sent > 0 || (!staging.is_busy() && core.space.level() == Level::Plenty) {
+                progress.sample(group.lag_of(target.id), sent);
+            }
             if progress.stalled >= limit
                 && core.decide(&Change::AbortMove { partition, step }, PERIOD).await.is_ok()
             {

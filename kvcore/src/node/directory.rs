@@ -3,10 +3,12 @@
 //! The path is resolved once, when the directory is locked, so a later `chdir` or a changed symbolic link has no effect.
 
 use std::fs::{self, File, TryLockError};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::damage::DAMAGED;
 use super::identity::{self, Identity};
+use super::incarnation;
 use super::space::{RESERVE, is_reserve};
 use crate::types::os::{PinnedPath, create_private_dir, private_file};
 use crate::types::{Error, Kind, NodeId, Result};
@@ -43,7 +45,7 @@ impl Directory {
             .with("data_dir", path.display())
         };
         make_durable(path).map_err(unusable)?;
-        let path = &path.canonicalize().map_err(unusable)?;
+        let path = &resolve(path).map_err(unusable)?;
         check_collisions(path)?;
         let lock = private_file().open(path.join(LOCK)).map_err(unusable)?;
         take(&lock, path)?;
@@ -82,7 +84,7 @@ impl Directory {
         for name in SUBDIRECTORIES.into_iter().filter(|name| self.path.join(name).exists()) {
             let path = self.path.join(name);
             fs::rename(&path, self.path.join(format!("{name}.old-{node}")))
-                .map_err(|error| Error::from(error).with("directory", path.display()))?;
+                .map_err(|error| Error::new(Kind::InvalidArgument, "the old copy cannot be renamed; empty the data directory and start the node with addresses to join").with("directory", path.display()).because(error))?;
         }
         Ok(File::open(&self.path)?.sync_all()?)
     }
@@ -104,6 +106,19 @@ fn make_durable(path: &Path) -> std::io::Result<()> {
         made => made?,
     }
     File::open(above)?.sync_all()
+}
+
+/// The absolute path of a directory, without symbolic links. Links into another mount namespace, such as
+/// `/proc/PID/root`, do not lead where they read, and are kept.
+fn resolve(path: &Path) -> std::io::Result<PathBuf> {
+    let inode = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino())).ok();
+    if !path.is_dir() {
+        return Err(std::io::ErrorKind::NotADirectory.into());
+    }
+    match path.canonicalize() {
+        Ok(real) if inode(&real) == inode(path) => Ok(real),
+        _ => std::path::absolute(path),
+    }
 }
 
 fn take(lock: &File, path: &Path) -> Result<()> {
@@ -132,10 +147,17 @@ pub(super) fn check_collisions(dir: &Path) -> Result<()> {
     let ours =
         (locked && (exists(STATE) || exists(identity::NAME))) || Identity::load(dir)?.is_some();
     let collision = if ours {
-        Some(RESERVE).filter(|name| exists(name) && !is_reserve(&dir.join(name)))
+        let fits = |name: &str| match name {
+            RESERVE => is_reserve(&dir.join(name)),
+            LOCK => dir.join(name).is_file(),
+            _ => dir.join(name).is_dir(),
+        };
+        [RESERVE, LOCK, SNAPSHOTS, DAMAGED].into_iter().find(|name| exists(name) && !fits(name))
     } else {
         let files =
-            [identity::NAME, "identity.new", RESERVE].into_iter().chain((!locked).then_some(LOCK));
+            [identity::NAME, "identity.new", RESERVE, incarnation::FILE, "distkv-peers.new"]
+                .into_iter()
+                .chain((!locked).then_some(LOCK));
         let occupied = SUBDIRECTORIES.into_iter().filter(|name| !is_empty_dir(&dir.join(name)));
         occupied.chain(files).find(|name| exists(name))
     };

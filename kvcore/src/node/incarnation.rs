@@ -3,8 +3,10 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::core::Core;
@@ -12,13 +14,15 @@ use super::departure::Departure;
 use super::directory::Directory;
 use super::founding::Seeker;
 use super::identity::Identity;
+use super::storage::Storage;
+use crate::metadata::Member;
 use crate::raft::blocking;
 use crate::rpc::{self, PeerRecord, Pool, Rejection};
 use crate::types::config::NodeConfig;
 use crate::types::os::replace_file;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
 
-const FILE: &str = "distkv-peers.json";
+pub(super) const FILE: &str = "distkv-peers.json";
 /// How often the file is written while it changes.
 const SAVE: Duration = Duration::from_secs(10);
 const PERIOD: Duration = Duration::from_millis(500);
@@ -27,8 +31,30 @@ const DIAL: Duration = Duration::from_secs(1);
 /// How long a peer may keep its link to a crashed incarnation. Keepalive pings end it after 2 s.
 const STALE_LINK: Duration = Duration::from_secs(6);
 
-/// The stored records. Without them the node relies on what it sees from now on. Blocks.
-pub(super) fn load(dir: &Path) -> Vec<PeerRecord> {
+/// The contents of the file.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Stored {
+    peers: Vec<PeerRecord>,
+    /// The id under which this directory was found to be an old copy. Its sequence may have caught up since.
+    old_copy: Option<NodeId>,
+}
+
+impl Stored {
+    /// Starts a new incarnation of the node.
+    pub(super) fn start(&self, node: NodeId, pool: &Pool, storage: &Storage, seam: &Seam) {
+        pool.incarnations().start(
+            seam.entropy.next_u64(),
+            storage.log_sequence.load(Ordering::Acquire),
+            &self.peers,
+        );
+        if self.old_copy == Some(node) {
+            pool.incarnations().set_rejection(node, Some(Rejection::RolledBack));
+        }
+    }
+}
+
+/// Reads the file. Without it the node relies on what it sees from now on. Blocks.
+pub(super) fn load(dir: &Path) -> Stored {
     let stored = std::fs::read(dir.join(FILE)).ok();
     stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
@@ -41,7 +67,9 @@ pub(super) async fn save(core: &Core) {
         .incarnations()
         .records(|node| !state.founded() || state.members.contains_key(node));
     records.retain(|record| record.node != core.node);
-    if records.is_empty() {
+    let old = core.pool.incarnations().rejection() == Some(Rejection::RolledBack);
+    let records = Stored { peers: records, old_copy: old.then_some(core.node) };
+    if records == Stored::default() {
         return;
     }
     let saved = blocking(move || {
@@ -62,25 +90,32 @@ pub(super) async fn introduce(core: &Core) -> Option<Rejection> {
     let (state, deadline) = (core.state(), Instant::now() + STALE_LINK);
     loop {
         let others = state.members.values().filter(|member| member.node != core.node);
-        futures::future::join_all(others.map(|member| async move {
-            if core.pool.address(member.node).is_none() {
-                core.pool.set_address(member.node, &member.address);
-            }
-            // Any answer, even a refusal to serve, shows that the peer has kept the link.
-            let peer = core.pool.node(member.node);
-            let answer = peer.call(rpc::message::Ping::default().into(), DIAL).await;
-            if peer.connected() && !answer.is_err_and(|error| error.kind() == Kind::Timeout) {
-                core.pool.incarnations().set_rejection(member.node, None);
-            }
-        }))
-        .await;
-        match core.pool.incarnations().rejection() {
-            Some(Rejection::Duplicate) if Instant::now() < deadline => {
-                tokio::time::sleep(PERIOD).await
-            }
-            rejection => return rejection,
+        let dropped =
+            futures::future::join_all(others.map(|member| drops_link(core, member))).await;
+        let rejection = core.pool.incarnations().rejection();
+        let undecided =
+            rejection.map_or(dropped.contains(&true), |why| why != Rejection::RolledBack);
+        if !undecided || Instant::now() >= deadline {
+            return rejection.filter(|why| *why != Rejection::Opening);
         }
+        tokio::time::sleep(PERIOD / 10).await;
     }
+}
+
+/// Pings a member; whether it closed the link instead of answering. A peer that dialed rejects this process that way.
+async fn drops_link(core: &Core, member: &Member) -> bool {
+    if core.pool.address(member.node).is_none() {
+        core.pool.set_address(member.node, &member.address);
+    }
+    let peer = core.pool.node(member.node);
+    let linked = peer.connected();
+    let answer =
+        peer.call(rpc::message::Ping::default().into(), core.config.timers.for_network(DIAL)).await;
+    // Any answer, even a refusal to serve, shows that the peer has kept the link.
+    if peer.connected() && !answer.is_err_and(|error| error.kind() == Kind::Timeout) {
+        core.pool.incarnations().set_rejection(member.node, None);
+    }
+    linked && !peer.connected()
 }
 
 /// Saves the records regularly, and stops the node if a member rejects it later. Runs until it is dropped.
@@ -97,8 +132,9 @@ pub(super) async fn run(core: Arc<Core>) {
         loop {
             tokio::time::sleep(PERIOD).await;
             match core.pool.incarnations().rejection() {
-                None => rejected = Duration::ZERO,
-                Some(Rejection::Duplicate) if rejected < STALE_LINK => rejected += PERIOD,
+                None | Some(Rejection::Opening) => rejected = Duration::ZERO,
+                // Longer than a starting duplicate waits, so that it is the one to stop.
+                Some(Rejection::Duplicate) if rejected < 2 * STALE_LINK => rejected += PERIOD,
                 Some(Rejection::RolledBack) => {
                     break format!(
                         "{}; restart the node to rebuild it",
@@ -113,6 +149,7 @@ pub(super) async fn run(core: Arc<Core>) {
         () = saving => {}
         reason = watching => drop(core.departed.send_replace(Some(Departure::Damaged(reason)))),
     }
+    save(&core).await;
 }
 
 /// A member that was started on an old copy of its data directory.

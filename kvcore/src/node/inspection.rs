@@ -113,7 +113,7 @@ pub fn inspect(dir: &Path, thorough: bool) -> Result<Inspection> {
     if let Some(state) = &state {
         inspection.state(state, &log, &interrupted, thorough)?;
     }
-    inspection.logs_without_state(&log);
+    inspection.logs_without_state(&log, &interrupted);
     inspection.check_metadata(metadata);
     inspection.notes(&dir.join(DAMAGED))?;
     let metadata_last = |replica: &StoredReplica| {
@@ -153,6 +153,7 @@ impl Inspection {
                 .with("directory", dir.display()));
         };
         self.node = Some(identity.node.to_string());
+        self.take(check_collisions(dir))?;
         let Some(place) = identity.place else { return Ok(None) };
         self.cluster = Some(place.cluster.to_string());
         for part in [LOG, STATE] {
@@ -167,7 +168,7 @@ impl Inspection {
                     .with("empty", dir.join(LOG).display()),
             );
         }
-        self.take(check_collisions(dir))?;
+
         Ok(Some(place.metadata.0))
     }
 
@@ -281,8 +282,16 @@ impl Inspection {
     }
 
     /// Logs whose replicas have no state: of such as have just come, or have left and are to be deleted.
-    fn logs_without_state(&mut self, logs: &[GroupLog]) {
+    fn logs_without_state(&mut self, logs: &[GroupLog], interrupted: &[Interrupted]) {
+        // The state of a replica that has left goes before its log, but never all of the state.
+        let empty = self.replicas.is_empty() && self.findings.is_empty();
         for log in logs {
+            if empty
+                && !interrupted.iter().any(|snapshot| snapshot.is_of(log.tag))
+                && let Err(error) = continues(None, Some(log))
+            {
+                self.finding(&error.with("group", log.tag.group));
+            }
             let (group, id) = (log.tag.group.to_string(), log.tag.replica.0);
             if self.replicas.iter().any(|known| known.group == group && known.replica == id) {
                 continue;
@@ -358,7 +367,9 @@ fn describe(replica: &mut StoredReplica, log: &GroupLog) -> Result<()> {
 
 /// Checks that the log has everything behind what is applied: all that is missing there is lost.
 fn continues(applied: Option<Position>, log: Option<&GroupLog>) -> Result<()> {
-    let Some(log) = log else {
+    let Some(log) =
+        log.filter(|log| log.last.is_some() || log.vote.is_some() || log.purged.is_some())
+    else {
         return match applied {
             None => Ok(()),
             Some(_) => Err(Error::new(Kind::Corruption, "the replica has a state but no log")),

@@ -36,7 +36,9 @@ pub(super) async fn run(core: Arc<Core>) {
             // An address is passed on once, when the map changes: what a node says of itself over
             // its link may be newer than the map.
             if told.get(&member.node) != Some(&member.address) {
-                core.pool.set_address(member.node, &member.address);
+                if told.contains_key(&member.node) || core.pool.address(member.node).is_none() {
+                    core.pool.set_address(member.node, &member.address);
+                }
                 told.insert(member.node, member.address.clone());
             }
         }

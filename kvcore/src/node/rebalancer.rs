@@ -67,7 +67,12 @@ impl Rebalancer {
     async fn look(&mut self, core: &Core) {
         let (state, serving, rooms) = (core.state(), core.serving(), rooms(core));
         let members = || state.members.keys().copied();
-        note(&mut self.silent, members().filter(|node| !serving.contains(node)).collect());
+        note(
+            &mut self.silent,
+            members()
+                .filter(|node| !serving.contains(node) && !core.pool.node(*node).is_relayed())
+                .collect(),
+        );
         note(&mut self.full, members().filter(|node| rooms.get(node) == Some(&FULL)).collect());
         if let Err(error) = voters::tend(core).await {
             tracing::debug!(%error, "metadata membership waits");

@@ -106,6 +106,7 @@ impl Node {
     /// Starts answering requests, and starts the tasks.
     async fn serve(&mut self, place: &Place, keeper: space::Keeper) -> Result<()> {
         let (core, tasks) = (&self.core, &mut self.tasks);
+        core.pool.incarnations().report(core.storage.log_sequence.clone());
         self.handlers.0.open(core.clone());
         if let Some(founding) = &place.founding {
             found(core, founding.clone(), place.level).await?;
@@ -329,11 +330,7 @@ impl Ground {
         })
         .await?;
         if let Some(peers) = peers {
-            self.pool.incarnations().start(
-                self.seam.entropy.next_u64(),
-                storage.log_sequence.clone(),
-                &peers,
-            );
+            peers.start(self.identity.node, &self.pool, &storage, &self.seam);
         }
         Ok(storage)
     }

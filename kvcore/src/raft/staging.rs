@@ -124,6 +124,11 @@ impl Staging {
         self.0.sent.lock().get(&group).copied().unwrap_or(0)
     }
 
+    /// Whether a further outgoing snapshot would have to wait.
+    pub fn is_busy(&self) -> bool {
+        self.0.sending.available_permits() == 0
+    }
+
     /// Bytes of snapshots that have arrived since the node started, wanted or not.
     pub fn received(&self) -> u64 {
         self.0.received.load(Ordering::Relaxed)

@@ -311,10 +311,13 @@ impl Inner {
             // The door sees to it that this does not wait for ever.
             let Ok(hello) = hello::receive(&mut incoming).await else { return };
             let Some(inner) = pool.upgrade() else { return };
-            let probe = hello.probe;
-            let allowed = if hello.node == 0 && !probe { door.check_client() } else { Ok(()) };
-            let admitted =
-                allowed.and_then(|()| inner.admit(hello)).inspect_err(|error| inner.warn(error));
+            let (probe, from_node) = (hello.probe, hello.node != 0);
+            let allowed = if !from_node && !probe { door.check_client() } else { Ok(()) };
+            let admitted = allowed.and_then(|()| inner.admit(hello)).inspect_err(|error| {
+                if !from_node || Rejection::of(error) != Some(Rejection::Opening) {
+                    inner.warn(error);
+                }
+            });
             let answer = match &admitted {
                 Ok((caller, _)) => inner.hello(caller.bulk),
                 Err(error) => frame::Body::Failure(super::convert::failure(error)),
@@ -385,7 +388,8 @@ async fn dial(pool: Weak<Inner>, target: Target, address: Arc<str>, lifeline: Li
     if let (Target::Node(node), Some(pool)) = (&target, pool.upgrade()) {
         pool.incarnations.set_rejection(*node, greeted.as_ref().err().and_then(Rejection::of));
     }
-    match greeted.map_err(unreachable) {
+    let is_node = pool.upgrade().is_some_and(|pool| pool.identity.lock().node.is_some());
+    match if is_node { greeted.map_err(unreachable) } else { greeted } {
         Ok((caller, incoming, outgoing)) => {
             carry(&pool, lifeline, caller, Some(target), incoming, outgoing).await;
         }

@@ -134,3 +134,39 @@ fn new_files_are_private_and_replaced_files_keep_their_mode() {
     dump();
     assert_eq!(mode(&file), 0o640);
 }
+
+#[test]
+fn whatever_verify_calls_sound_opens() {
+    let stage = Stage::new();
+    let mut original =
+        stage.seat("original").with(&["--partitions=1", "--disk-reserve=0", "--log-budget=64MiB"]);
+    original.start();
+    original.ask_to_end("TERM");
+    let mut sound = 0;
+    for name in listing(&original.data_dir).into_keys() {
+        for truncate in [false, true] {
+            let mut copy = stage.seat("copy").with(&["--disk-reserve=0", "--log-budget=64MiB"]);
+            assert!(
+                std::process::Command::new("cp")
+                    .arg("-a")
+                    .args([&original.data_dir, &copy.data_dir])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+            let path = copy.data_dir.join(&name);
+            if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }.unwrap();
+            if truncate {
+                fs::write(&path, "").unwrap();
+            }
+            if distkv(&["verify", copy.data_dir.to_str().unwrap()]).code == Some(0) {
+                sound += 1;
+                let started = copy.attempt();
+                assert!(started.is_ok(), "{name:?}, truncated: {truncate}: {started:?}");
+                copy.kill();
+            }
+            fs::remove_dir_all(&copy.data_dir).unwrap();
+        }
+    }
+    assert!(sound > 0);
+}
