@@ -180,6 +180,10 @@ impl Drop for RocksEngine {
             let directory = self.database.path().display();
             tracing::warn!(%error, %directory, "the state was not flushed when it was closed");
         }
+        if self.directory.check().is_err() && self.database.path().join("CURRENT").exists() {
+            // Closing would rewrite the manifest of the store that has taken this path.
+            std::mem::forget(Arc::clone(&self.database));
+        }
     }
 }
 
@@ -251,7 +255,7 @@ impl Engine for RocksEngine {
             _ => self.directory.check(),
         };
         checked.inspect_err(|_| {
-            // On closing, RocksDB deletes every table under its path that it does not know.
+            // After an error, RocksDB deletes every table under its path that it does not know.
             drop(self.database.disable_file_deletions());
             self.database.cancel_all_background_work(false);
         })

@@ -66,7 +66,7 @@ impl PinnedPath {
     pub(crate) fn lost(path: &Path) -> Error {
         Error::new(
             Kind::Corruption,
-            "the data directory was removed, moved or replaced while in use; put it back and restart the node",
+            "the data directory was removed, moved or replaced while in use; put it back and restart the process",
         )
         .with("path", path.display())
     }
