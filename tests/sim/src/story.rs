@@ -83,7 +83,11 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
             return Ok(());
         }
         partial::check(seed, &seats, partial::LIMIT * if options.mixed_timeouts { 3 } else { 1 })?;
-        wait(RECOVERY, || whole(&seats, &client))
+        // A leave that was requested earlier may complete only now.
+        wait(RECOVERY, || {
+            trouble.end(&mut seats);
+            whole(&seats, &client)
+        })
     });
     let mut seen = callers.end();
     told.operations = seen.len();
