@@ -6,9 +6,8 @@ import resource
 import subprocess
 import sys
 
-import pytest
-
 import distkv
+import pytest
 
 
 def test_excess_clients_are_refused_while_writes_and_joins_go_on(tmp_path):
