@@ -38,7 +38,7 @@ pub struct Settings {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub bootstrap: Option<bool>,
     /// Create a cluster once N nodes are up, every --join address answers and none belongs to a cluster; use the same
-    /// flags on all nodes, and leave them in place
+    /// flags on all nodes, and leave them in place. Overrides --bootstrap
     #[arg(long, value_name = "N")]
     pub bootstrap_expect: Option<u16>,
     /// Partitions of the cluster, a power of two; fixed at its founding [default: 8]

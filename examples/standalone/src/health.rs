@@ -15,7 +15,7 @@ use crate::target::{PERIOD, Target};
 #[derive(Args)]
 pub struct Check {
     /// Repeat the check until it passes, for at most this long [default: 300]
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, require_equals = true, default_missing_value = "300")]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300")]
     wait: Option<Seconds>,
     /// Print a JSON object: ok, problems
     #[arg(long)]
@@ -57,7 +57,12 @@ impl Check {
                 .as_ref()
                 .map_or_else(|error| error.kind().retryable(), |problems| !problems.is_empty());
             if !may_pass || Instant::now() >= deadline {
-                break answer?;
+                match answer {
+                    Err(error) if self.json && error.kind().retryable() => {
+                        break vec![error.to_string()];
+                    }
+                    answer => break answer?,
+                }
             }
             thread::sleep(PERIOD);
         };

@@ -142,10 +142,20 @@ impl Seeker<'_> {
         if config.bootstrap_expect.is_none() && (config.bootstrap || config.join.is_empty()) {
             return Ok(());
         }
-        let mut nodes = BTreeSet::from([self.node]);
-        for probe in probes {
-            nodes.insert(probe.as_ref().map_err(Error::again)?.node);
+        if let Some(cause) = probes.iter().find_map(|probe| probe.as_ref().err()) {
+            let Some(expected) = config.bootstrap_expect else { return Err(cause.again()) };
+            let missing = config.join.iter().zip(probes).filter(|(_, probe)| probe.is_err());
+            let missing: Vec<_> = missing.map(|(address, _)| address.as_str()).collect();
+            return Err(Error::new(
+                cause.kind(),
+                "bootstrap needs every node in join; start the missing ones",
+            )
+            .with("bootstrap_expect", expected)
+            .with("missing", missing.join(","))
+            .because(cause.again()));
         }
+        let nodes: BTreeSet<_> =
+            probes.iter().flatten().map(|probe| probe.node).chain([self.node]).collect();
         match config.bootstrap_expect {
             Some(expected) if nodes.len() >= expected.into() => Ok(()),
             Some(expected) => Err(Error::new(

@@ -91,7 +91,12 @@ impl Identity {
 }
 
 fn parse(bytes: &[u8]) -> Result<Identity> {
-    let damaged = || Error::new(Kind::Corruption, "the node's identity does not parse");
+    let damaged = || {
+        Error::new(
+            Kind::Corruption,
+            "the node's identity does not parse; if distkv did not create this file, move it or choose another directory",
+        )
+    };
     // The version first, and by itself: a newer file may have fields that are not known here.
     let Version { format } =
         serde_json::from_slice(bytes).map_err(|error| damaged().because(error))?;

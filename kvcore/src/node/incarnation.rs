@@ -174,7 +174,7 @@ impl OldCopy {
             let remedy =
                 "start it at the member's address to rebuild it, or use an empty directory";
             return Err(Error::new(Kind::Corruption, format!("{}; {remedy}", rejection.error()))
-                .with("address", &member.address));
+                .with("member_address", &member.address));
         }
         let others = state.members.keys().filter(|node| **node != core.node);
         let peers = others.filter_map(|node| core.pool.address(*node)).collect();

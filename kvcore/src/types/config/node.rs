@@ -99,7 +99,9 @@ impl NodeConfig {
             return Err(out_of_range(
                 "bootstrap_expect",
                 nodes,
-                format!("1 to {most}; list every expected node in join"),
+                format!(
+                    "at least 1 and at most {most} (this node and those in join); list every expected node in join"
+                ),
             ));
         }
         self.timers.validate()?;

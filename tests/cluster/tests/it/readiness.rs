@@ -41,5 +41,16 @@ fn a_node_without_its_share_starts_with_a_warning_and_counts_as_lagging() {
     assert_eq!(second.status().unwrap().lagging, 8);
     assert_eq!(distkv(&["health", "--endpoints", &second.address]).code, Some(1));
     cluster.tune(Retune { paused: Some(false), ..Retune::default() });
-    assert_eq!(distkv(&["health", "--wait=30", "--endpoints", &second.address]).ok(), "healthy\n");
+    assert_eq!(
+        distkv(&["health", "--wait", "30", "--endpoints", &second.address]).ok(),
+        "healthy\n"
+    );
+}
+
+#[test]
+fn health_prints_json_when_no_node_answers() {
+    let ran =
+        distkv(&["health", "--json", "--timeout=0.2", "--endpoints", &cluster::unused_address()]);
+    let printed: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
+    assert_eq!((ran.code, &printed["ok"]), (Some(1), &false.into()));
 }
