@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read};
 use std::path::Path;
 
+use clap::ValueEnum;
 use kvcore::api::{Bytes, Error, Kind, Result};
 
 use crate::line::Format;
@@ -57,6 +58,21 @@ impl Beginning {
             found.last = Some(key);
         }
         Ok(found)
+    }
+
+    /// Refuses to overwrite a `FILE.part` that no earlier dump left behind.
+    ///
+    /// # Errors
+    /// `InvalidArgument` naming the file.
+    pub fn check_replaceable(file: &Path) -> Result<()> {
+        let part = Part::of(file);
+        if !part.is_file()
+            || Format::value_variants().iter().any(|format| Beginning::of(file, *format).is_ok())
+        {
+            return Ok(());
+        }
+        let message = "the temporary file exists and is not an interrupted dump; move it or choose another name";
+        Err(Error::new(Kind::InvalidArgument, message).with("file", part.display()))
     }
 }
 

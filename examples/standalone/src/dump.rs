@@ -89,6 +89,7 @@ impl Dump {
     /// What was dumped before and is to be gone on with.
     fn beginning(&self) -> Result<Beginning> {
         if !self.resume {
+            self.file().map_or(Ok(()), Beginning::check_replaceable)?;
             return Ok(Beginning::default());
         }
         let Some(file) = self.file() else {

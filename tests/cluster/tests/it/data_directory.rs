@@ -170,3 +170,13 @@ fn whatever_verify_calls_sound_opens() {
     }
     assert!(sound > 0);
 }
+
+#[test]
+fn a_dump_leaves_a_foreign_temporary_file_alone() {
+    let stage = Stage::new();
+    let (file, part) = (stage.path().join("notes"), stage.path().join("notes.part"));
+    fs::write(&part, "chapter one\n").unwrap();
+    distkv(&["dump", file.to_str().unwrap(), "--endpoints", &cluster::unused_address()])
+        .assert_refused("InvalidArgument", &["notes.part"]);
+    assert_eq!(fs::read_to_string(part).unwrap(), "chapter one\n");
+}
