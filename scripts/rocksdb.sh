@@ -35,7 +35,7 @@ fi
 
 # One builder at a time; a second one waits here and then finds the archive.
 mkdir -p "$cache"
-exec 9>"$target.lock"
+exec 9>"$compiled.lock"
 flock 9
 if [ -f "$target/lib/librocksdb.a" ]; then
     printf '%s\n' "$target"
@@ -73,7 +73,8 @@ fi
 # RocksDB's static objects must outlive exit(): the host may close a node in a later exit handler, or still be opening one
 # on another thread. So their destructors are registered with a function that ignores them.
 mkdir -p "$target/lib"
-ln -sfn "$compiled/include" "$target/include"
+rm -rf "$target/include"
+cp -r "$compiled/include" "$target/"
 objcopy --redefine-sym __cxa_atexit=rocksdb_ignore_destructor "$compiled/lib/librocksdb.a" "$target/lib/librocksdb.a.new"
 clang -x c -c -O2 -fPIC -fvisibility=hidden -o "$target/ignore_destructor.o" - \
     <<<'int rocksdb_ignore_destructor(void (*destructor)(void *), void *object, void *library) { return 0; }'
