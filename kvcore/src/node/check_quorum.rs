@@ -39,3 +39,36 @@ pub(super) async fn run(core: Arc<Core>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::Node;
+    use crate::node::handlers::tests::seam;
+    use crate::types::config::NodeConfig;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_transfer_to_a_stopped_node_expires() {
+        let mut config = NodeConfig::default();
+        config.founding.partitions = Some(1);
+        let first = Node::start(config.clone(), seam()).await.unwrap();
+        config.join = vec![first.address().into()];
+        let follower = Node::start(config.clone(), seam()).await.unwrap();
+        let stopped = Node::start(config, seam()).await.unwrap();
+        let (group, target) =
+            (first.core.metadata.group(), stopped.core.metadata.group().tag().replica);
+        stopped.stop().await.unwrap();
+        let group = if group.leads() { group } else { follower.core.metadata.group() };
+        let term = group.leads_in().unwrap();
+        group.hand_over(target).await.unwrap();
+        let expired = async {
+            while group.leads_in() == Some(term) {
+                group.changed(PERIOD).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), expired).await.unwrap();
+        drop(group);
+        follower.stop().await.unwrap();
+        first.stop().await.unwrap();
+    }
+}

@@ -386,4 +386,4 @@ async fn predecessor(core: &Core, node: NodeId, address: &str) -> Result<Option<
 
 #[cfg(test)]
 #[path = "handlers_test.rs"]
-mod tests;
+pub(super) mod tests;

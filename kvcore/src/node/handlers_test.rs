@@ -25,7 +25,7 @@ impl Entropy for Real {
     }
 }
 
-fn seam() -> Seam {
+pub(crate) fn seam() -> Seam {
     Seam { clock: Arc::new(Real(Instant::now())), entropy: Arc::new(Real(Instant::now())) }
 }
 
