@@ -7,15 +7,14 @@ use super::core::Core;
 use super::proposal::{Proposal, decides, propose, running};
 use super::ring::{MoveStatus, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, json};
 use super::status::{self, Report};
-use super::{readiness, vitals, voters};
+use super::vitals::{Size, sizes};
+use super::{availability, vitals, voters};
 use crate::metadata::{Change, State};
 use crate::placement::{Replica, Step, Weighted};
-use crate::rpc::message::{self, manage, reply, request};
+use crate::rpc::message::{self, manage};
 use crate::types::config::Retune;
 use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
-/// How long a member may take to say how large its partitions are.
-const SURVEY: Duration = Duration::from_secs(1);
 /// How long a member without a link may take to show that it is there.
 const DIAL: Duration = Duration::from_secs(1);
 /// For so many nodes that are not there yet a question may ask.
@@ -23,40 +22,11 @@ const NEWCOMERS: usize = 1000;
 /// About how long a move takes however little there is to send, in seconds.
 const STEP: f64 = 0.3;
 
-/// How large a partition is, and how much of it is on its way.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Size {
-    pub(super) bytes: u64,
-    sent: u64,
-}
-
-/// How large the partitions are, as their leaders say that can be reached.
-pub(super) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
-    let linked = core.pool.linked().borrow().clone();
-    let asked = linked.iter().map(|node| {
-        core.pool.node(*node).call(
-            request::Body::Ping(message::Ping { sizes: true, ..message::Ping::default() }),
-            SURVEY,
-        )
-    });
-    let mut sizes = vitals::led(core);
-    for answer in futures::future::join_all(asked).await {
-        if let Ok(reply::Body::Pong(pong)) = answer {
-            sizes.extend(pong.sizes);
-        }
-    }
-    let size = |told: message::PartitionSize| {
-        let partition = PartitionId(u16::try_from(told.partition).ok()?);
-        Some((partition, Size { bytes: told.bytes, sent: told.sent }))
-    };
-    sizes.into_iter().filter_map(size).collect()
-}
-
 /// Describes the node and its cluster.
 pub(super) async fn describe(core: &Core, ring: bool) -> Result<message::Described> {
     let state = core.state();
     let mut report = status::report(core);
-    report.status.lagging += readiness::unplaced(state, core.node).await?;
+    report.status.lagging += availability::unplaced(state, core.node).await?;
     if ring {
         let then = propose(core.state()).await?.then();
         report.ring = Some(self::ring(core, &report, &then, &sizes(core).await));

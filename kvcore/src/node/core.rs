@@ -8,17 +8,63 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::departure::Departure;
 use super::host::Host;
 use super::space::Space;
 use super::storage::Storage;
-use super::vitals::{Measured, Vitals};
 use crate::metadata::{Change, Decision, Metadata, State};
 use crate::raft::Group;
 use crate::rpc::Pool;
 use crate::rpc::message::{self, reply, request};
 use crate::types::config::NodeConfig;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result};
+
+/// Why a node serves no longer although nobody has closed it.
+#[derive(Clone, Debug)]
+pub enum Departure {
+    /// It is a member no longer.
+    Removed,
+    /// Its log, or its map of the cluster, is damaged. The others take it for dead, and do without it.
+    Damaged(String),
+}
+
+impl Departure {
+    /// What whoever waits for the end of the node is told.
+    ///
+    /// # Errors
+    /// `Corruption`.
+    pub fn outcome(&self) -> Result<()> {
+        match self {
+            Departure::Removed => Ok(()),
+            Departure::Damaged(what) => Err(Error::new(Kind::Corruption, what.clone())),
+        }
+    }
+}
+
+/// How a node was when it was last asked.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Vitals {
+    /// Whether its disk is full.
+    pub(super) full: bool,
+    /// Replicas that run.
+    pub(super) replicas: usize,
+    /// Replicas that lead.
+    pub(super) leaders: usize,
+    /// About what its replicas take.
+    pub(super) bytes: u64,
+    /// What is free on its disk, beyond what it holds back; None in memory.
+    pub(super) room: Option<u64>,
+    /// The partitions whose replica there has no working leader.
+    pub(super) leaderless: Vec<u32>,
+}
+
+/// How large a replica here was when it was last looked.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Measured {
+    /// About what it takes.
+    pub(super) bytes: u64,
+    /// Whether it had all of its partition: one that has just come gets most of that later.
+    pub(super) whole: bool,
+}
 
 /// A running node, as its parts see it.
 pub(super) struct Core {

@@ -3,31 +3,9 @@
 
 use std::sync::Arc;
 
-use super::core::Core;
+use super::core::{Core, Departure};
 use super::handlers::Handlers;
-use crate::types::{Error, Kind, Result};
-
-/// Why a node serves no longer although nobody has closed it.
-#[derive(Clone, Debug)]
-pub enum Departure {
-    /// It is a member no longer.
-    Removed,
-    /// Its log, or its map of the cluster, is damaged. The others take it for dead, and do without it.
-    Damaged(String),
-}
-
-impl Departure {
-    /// What whoever waits for the end of the node is told.
-    ///
-    /// # Errors
-    /// `Corruption`.
-    pub fn outcome(&self) -> Result<()> {
-        match self {
-            Departure::Removed => Ok(()),
-            Departure::Damaged(what) => Err(Error::new(Kind::Corruption, what.clone())),
-        }
-    }
-}
+use crate::types::{Error, Kind};
 
 /// Waits until the node has left, or was removed: its map says so, or another member does, for one that was
 /// away meanwhile gets no newer map. Then nothing of it serves any more; that nothing votes either is seen to

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use super::damage::DAMAGED;
 use super::identity::{self, Identity};
-use super::incarnation;
 use super::space::{RESERVE, is_reserve};
 use crate::types::os::{PinnedPath, create_private_dir, private_file};
 use crate::types::{Error, Kind, NodeId, Result};
@@ -17,6 +16,7 @@ use crate::wal;
 pub(super) const LOG: &str = "log";
 pub(super) const STATE: &str = "state";
 pub(super) const SNAPSHOTS: &str = "snapshots";
+pub(super) const PEERS: &str = "distkv-peers.json";
 const LOCK: &str = "LOCK";
 
 /// The subdirectories whose contents belong to the node.
@@ -154,10 +154,9 @@ pub(super) fn check_collisions(dir: &Path) -> Result<()> {
         };
         [RESERVE, LOCK, SNAPSHOTS, DAMAGED].into_iter().find(|name| exists(name) && !fits(name))
     } else {
-        let files =
-            [identity::NAME, "identity.new", RESERVE, incarnation::FILE, "distkv-peers.new"]
-                .into_iter()
-                .chain((!locked).then_some(LOCK));
+        let files = [identity::NAME, "identity.new", RESERVE, PEERS, "distkv-peers.new"]
+            .into_iter()
+            .chain((!locked).then_some(LOCK));
         let occupied = SUBDIRECTORIES.into_iter().filter(|name| !is_empty_dir(&dir.join(name)));
         occupied.chain(files).find(|name| exists(name))
     };

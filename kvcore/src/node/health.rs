@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use super::availability::under_replicated;
 use super::core::Core;
-use super::readiness::under_replicated;
 use super::space::Level;
 use super::voters;
 use crate::metadata::State;

@@ -9,9 +9,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::core::Core;
-use super::departure::Departure;
-use super::directory::Directory;
+use super::core::{Core, Departure};
+use super::directory::{Directory, PEERS};
 use super::founding::Seeker;
 use super::identity::Identity;
 use super::storage::Storage;
@@ -22,7 +21,6 @@ use crate::types::config::NodeConfig;
 use crate::types::os::replace_file;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
 
-pub(super) const FILE: &str = "distkv-peers.json";
 /// How often the file is written while it changes.
 const SAVE: Duration = Duration::from_secs(10);
 const PERIOD: Duration = Duration::from_millis(500);
@@ -55,7 +53,7 @@ impl Stored {
 
 /// Reads the file. Without it the node relies on what it sees from now on. Blocks.
 pub(super) fn load(dir: &Path) -> Stored {
-    let stored = std::fs::read(dir.join(FILE)).ok();
+    let stored = std::fs::read(dir.join(PEERS)).ok();
     stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
@@ -78,7 +76,7 @@ pub(super) async fn save(core: &Core) {
         };
         storage.check_in_place()?;
         let bytes = serde_json::to_vec(&records).map_err(std::io::Error::from)?;
-        Ok(replace_file(&dir.join(FILE), &bytes)?)
+        Ok(replace_file(&dir.join(PEERS), &bytes)?)
     });
     if let Err(error) = saved.await {
         tracing::debug!(%error, "peer records were not saved");
@@ -210,7 +208,7 @@ impl OldCopy {
         pool.close().await;
         joined.map_err(|error| {
 let message = format!("the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
-                 or accept the loss of later writes by stopping all nodes and deleting their {FILE}");
+                 or accept the loss of later writes by stopping all nodes and deleting their {PEERS}");
 Error::new(error.kind(), message).because(error) })?;
         blocking(move || {
             directory.set_aside(self.node)?;

@@ -11,9 +11,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::core::Core;
-use super::departure::Departure;
-use super::vitals::Vitals;
+use super::core::{Core, Departure, Vitals};
 use crate::metadata::Change;
 use crate::rpc::message::{self, reply, request};
 use crate::types::NodeId;

@@ -28,6 +28,7 @@
 //! its own, so a task that starts anew, on this node or another, goes on from where things are.
 
 mod administration;
+mod availability;
 mod berths;
 mod catch_up;
 mod check_quorum;
@@ -35,6 +36,7 @@ mod core;
 mod damage;
 mod departure;
 mod directory;
+mod disk_monitor;
 mod founding;
 mod front;
 mod handlers;
@@ -64,7 +66,7 @@ mod upkeep;
 mod vitals;
 mod voters;
 
-pub use departure::Departure;
+pub use self::core::Departure;
 #[cfg(feature = "rocksdb")]
 pub use inspection::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
 pub use ring::{MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, parse};

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::administration::sizes;
 use super::berths::Berths;
 use super::core::Core;
 use super::proposal::{Proposal, arrives, deaths, decides, propose};
+use super::vitals::sizes;
 use super::{vitals, voters};
 use crate::metadata::{Change, State};
 use crate::types::{Epoch, NodeId, PartitionId, Result};

@@ -12,28 +12,16 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 use tokio::sync::watch;
 
-use super::core::Core;
-use super::departure::Departure;
 use super::storage::Storage;
 use crate::types::config::StorageConfig;
 use crate::types::os::private_file;
 use crate::types::{Error, Kind, Result};
 
-/// How often the room is looked at. What is agreed on between two looks at a disk that has just filled up
-/// must fit into tables in memory, or reads would wait for it as well.
-const PERIOD: Duration = Duration::from_millis(50);
-/// How often while the room is ample. Should somebody else allocate all of it at once, what is agreed on until the next look
-/// still fits into a table.
-const CALM: Duration = Duration::from_millis(200);
-/// Room is ample with more than so many bytes: no disk is written to as fast as that.
-const AMPLE: u64 = 4 * 1024 * 1024 * 1024;
 /// The file of what is held back.
 pub(super) const RESERVE: &str = "reserve";
 /// What is held back is no more than one in so many bytes of the file system.
@@ -87,7 +75,7 @@ impl Space {
     }
 }
 
-/// Looks after the room on the disk of one node. It is looked at by [`run`] only.
+/// Looks after the room on the disk of one node. Only the disk monitor polls it.
 pub(super) struct Keeper {
     reserve: Option<Reserve>,
     level: watch::Sender<Level>,
@@ -130,7 +118,7 @@ impl Keeper {
     }
 
     /// Looks at the room there is. Blocks, for as long as it takes to allocate the reserve.
-    fn look(&mut self, log_is_full: bool) {
+    pub(super) fn look(&mut self, log_is_full: bool) {
         let Some(reserve) = &self.reserve else { return };
         let level = match reserve.look() {
             Ok(level) if log_is_full => level.max(Level::Out),
@@ -261,33 +249,6 @@ fn release(path: &Path) -> Result<()> {
             Err(Error::from(error).with("file", path.display()))
         }
         _ => Ok(()),
-    }
-}
-
-/// Runs until it is dropped. Stops the node if its directory is no longer in place.
-pub(super) async fn run(core: Arc<Core>, mut keeper: Keeper) {
-    if keeper.reserve.is_none() {
-        return;
-    }
-    loop {
-        let full = core.storage.log_is_full();
-        let storage = core.storage.clone();
-        let looked = tokio::task::spawn_blocking(move || {
-            storage.check_in_place()?;
-            keeper.look(full);
-            Ok::<_, Error>(keeper)
-        });
-        keeper = match looked.await {
-            Ok(Ok(keeper)) => keeper,
-            Ok(Err(lost)) => {
-                core.departed.send_replace(Some(Departure::Damaged(lost.to_string())));
-                return;
-            }
-            // Only the end of the node ends it.
-            Err(_) => return,
-        };
-        let ample = core.space.room().is_some_and(|room| room > AMPLE);
-        tokio::time::sleep(if ample { CALM } else { PERIOD }).await;
     }
 }
 

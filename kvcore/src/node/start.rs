@@ -11,9 +11,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::core::Core;
+use super::core::{Core, Departure};
 use super::damage::Damage;
-use super::departure::Departure;
 use super::directory::Directory;
 use super::founding::{Seeker, found};
 use super::front::Front;
@@ -24,8 +23,8 @@ use super::incarnation::{self, OldCopy};
 use super::readiness::Readiness;
 use super::storage::Storage;
 use super::{
-    catch_up, check_quorum, departure, liveness, mover, quiescence, readiness, rebalancer, space,
-    succession, trimmer, upkeep, vitals,
+    catch_up, check_quorum, departure, disk_monitor, liveness, mover, quiescence, readiness,
+    rebalancer, space, succession, trimmer, upkeep, vitals,
 };
 use crate::metadata::{Metadata, MetadataOptions};
 use crate::raft::blocking;
@@ -112,7 +111,7 @@ impl Node {
             found(core, founding.clone(), place.level).await?;
         }
         tasks.spawn(upkeep::run(core.clone()));
-        tasks.spawn(space::run(core.clone(), keeper));
+        tasks.spawn(disk_monitor::run(core.clone(), keeper));
         tasks.spawn(trimmer::run(core.clone()));
         tasks.spawn(liveness::run(core.clone()));
         tasks.spawn(mover::run(core.clone()));

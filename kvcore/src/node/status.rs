@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::availability;
 use super::core::Core;
 use super::proposal::decides;
-use super::readiness;
 use super::ring::RingStatus;
 use super::space::Level;
 use crate::metadata::Member;
@@ -129,7 +129,7 @@ pub(super) fn report(core: &Core) -> Report {
         replication_factor: state.config.replication_factor,
         replicas: replicas.len(),
         leaders: led.len(),
-        leaderless: readiness::leaderless(core).len(),
+        leaderless: availability::leaderless(core).len(),
         lagging: hosted.count().saturating_sub(well.count()),
         moves: state.moves.len(),
         under_replicated: state

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::core::Core;
-use super::departure::Departure;
+use super::core::{Core, Departure};
 use crate::metadata::Change;
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::Tag;

@@ -7,43 +7,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::core::Core;
+use super::core::{Core, Measured, Vitals};
 use super::space::Level;
 use crate::engine::{Family, keys};
 use crate::partition::Replica;
-use crate::rpc::message;
+use crate::rpc::message::{self, reply, request};
 use crate::types::{GroupId, PartitionId, Result};
 
 /// How often it is looked how large the replicas are.
 const PERIOD: Duration = Duration::from_secs(3);
 /// How often it is looked whether one leads by now that has not been measured: nobody gets it before.
 const STEP: Duration = Duration::from_millis(100);
-
-/// How a node was when it was last asked.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Vitals {
-    /// Whether its disk is full.
-    pub(super) full: bool,
-    /// Replicas that run.
-    pub(super) replicas: usize,
-    /// Replicas that lead.
-    pub(super) leaders: usize,
-    /// About what its replicas take.
-    pub(super) bytes: u64,
-    /// What is free on its disk, beyond what it holds back; None in memory.
-    pub(super) room: Option<u64>,
-    /// The partitions whose replica there has no working leader.
-    pub(super) leaderless: Vec<u32>,
-}
-
-/// How large a replica here was when it was last looked.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Measured {
-    /// About what it takes.
-    bytes: u64,
-    /// Whether it had all of its partition: one that has just come gets most of that later.
-    whole: bool,
-}
 
 impl From<&message::Pong> for Vitals {
     fn from(pong: &message::Pong) -> Vitals {
@@ -148,4 +122,36 @@ fn measure(core: &Core) -> Result<BTreeMap<PartitionId, Measured>> {
         Ok((partition, Measured { bytes, whole }))
     };
     replicas.iter().map(size).collect()
+}
+
+/// How long a member may take to say how large its partitions are.
+const SURVEY: Duration = Duration::from_secs(1);
+
+/// How large a partition is, and how much of it is on its way.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Size {
+    pub(super) bytes: u64,
+    pub(super) sent: u64,
+}
+
+/// How large the partitions are, as their leaders say that can be reached.
+pub(super) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
+    let linked = core.pool.linked().borrow().clone();
+    let asked = linked.iter().map(|node| {
+        core.pool.node(*node).call(
+            request::Body::Ping(message::Ping { sizes: true, ..message::Ping::default() }),
+            SURVEY,
+        )
+    });
+    let mut sizes = led(core);
+    for answer in futures::future::join_all(asked).await {
+        if let Ok(reply::Body::Pong(pong)) = answer {
+            sizes.extend(pong.sizes);
+        }
+    }
+    let size = |told: message::PartitionSize| {
+        let partition = PartitionId(u16::try_from(told.partition).ok()?);
+        Some((partition, Size { bytes: told.bytes, sent: told.sent }))
+    };
+    sizes.into_iter().filter_map(size).collect()
 }

@@ -11,8 +11,11 @@ use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::runtime::Handle;
 
-use super::group::Raft;
 use super::progress::Metrics;
+use super::state_machine::StateMachine;
+use super::types::Consensus;
+
+pub(super) type Raft = openraft::Raft<Consensus, StateMachine>;
 
 /// Something that openraft is asked.
 pub(super) struct Asked<T: Send + 'static> {

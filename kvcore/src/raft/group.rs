@@ -11,7 +11,7 @@ use openraft::errors::{ClientWriteError, Fatal, ForwardReason, RaftError};
 use openraft::raft::ClientWriteResponse;
 use tokio::sync::watch;
 
-use super::ask::ask;
+use super::ask::{Raft, ask};
 use super::blocking::blocking;
 use super::config::config;
 use super::fault::Fault;
@@ -36,7 +36,6 @@ use crate::types::config::Timers;
 use crate::types::{Error, Kind, NodeId, ReplicaId, Result};
 use crate::wal::Tag;
 
-pub(super) type Raft = openraft::Raft<Consensus, StateMachine>;
 /// What writing came to, as openraft says it.
 pub(super) type Written =
     Result<ClientWriteResponse<Consensus>, RaftError<Consensus, ClientWriteError<Consensus>>>;

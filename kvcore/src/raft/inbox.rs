@@ -15,8 +15,7 @@ use openraft::raft::{
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 
-use super::ask::ask;
-use super::group::Raft;
+use super::ask::{Raft, ask};
 use super::lease::Lease;
 use super::log_store;
 use super::progress::Progress;

@@ -41,6 +41,7 @@ mod gathering;
 mod generation;
 pub mod group;
 mod hold;
+mod idle;
 mod inbox;
 #[cfg(test)]
 #[path = "journal_test.rs"]
@@ -62,13 +63,14 @@ pub mod state_machine;
 mod trim;
 mod types;
 mod vote_hold;
+mod voters;
 
 pub(crate) use blocking::{blocking, blocking_in_place};
 pub use group::{Group, GroupOptions, Health};
+pub use idle::Idle;
 pub use log_store::{LogStore, Weight};
-pub use membership::Voters;
 pub use memory_log::MemoryLog;
-pub use quiescence::Idle;
 pub use staging::Staging;
 pub use state_machine::Apply;
 pub use types::Reply;
+pub use voters::Voters;
