@@ -11,7 +11,7 @@ use super::identity::Identity;
 use crate::engine::{Family, RocksEngine, StoppedEngine, View, keys};
 use crate::metadata::{self, Change};
 use crate::partition;
-use crate::raft::audit::{self, Interrupted};
+use crate::raft::verify::{self, Interrupted};
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::{self, GroupLog, Position, Tag};
 
@@ -191,7 +191,7 @@ impl Inspection {
         if thorough {
             for group in &log.groups {
                 let checked = log.for_each(group.tag, |record| {
-                    let Some(payload) = audit::payload(record?)? else { return Ok(()) };
+                    let Some(payload) = verify::payload(record?)? else { return Ok(()) };
                     match group.tag.group {
                         GroupId::Metadata => Change::decode(&payload).map(drop),
                         GroupId::Partition(_) => partition::audit_entry(&payload).map(drop),
@@ -247,7 +247,7 @@ impl Inspection {
         logs: &[GroupLog],
         interrupted: &[Interrupted],
     ) -> Result<()> {
-        let Some(stored) = audit::stored(view, group)? else { return Ok(()) };
+        let Some(stored) = verify::stored(view, group)? else { return Ok(()) };
         let log =
             logs.iter().find(|log| log.tag.group == group && log.tag.replica == stored.replica);
         let mut replica = StoredReplica {
@@ -322,7 +322,7 @@ impl Inspection {
 
     fn snapshots(&mut self, dir: &Path) -> Result<Vec<Interrupted>> {
         let mut sound = Vec::new();
-        for interrupted in audit::interrupted(dir)? {
+        for interrupted in verify::interrupted(dir)? {
             if let Some(interrupted) = self.take(interrupted)? {
                 self.interrupted.push(format!(
                     "{}: {} files, {} bytes, up to index {}",
@@ -357,8 +357,8 @@ fn describe(replica: &mut StoredReplica, log: &GroupLog) -> Result<()> {
     replica.last = log.last.as_ref().map(index);
     replica.entries = log.entries;
     replica.log_bytes = log.live_bytes;
-    let vote = log.vote.as_deref().map(audit::vote).transpose();
-    let committed = log.committed.as_deref().map(audit::committed).transpose();
+    let vote = log.vote.as_deref().map(verify::vote).transpose();
+    let committed = log.committed.as_deref().map(verify::committed).transpose();
     let at = |error: Error| error.with("group", log.tag.group).with("replica", log.tag.replica);
     replica.term = vote.map_err(at)?.map(|vote| vote.term);
     replica.committed = committed.map_err(at)?.as_ref().map(index);

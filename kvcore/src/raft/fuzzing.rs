@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
-use super::applied::Applied;
-use super::inbox::{append_from_wire, snapshot_meta};
-use super::log_store::{decode_position, decode_vote, encode_position, encode_vote};
-use super::mark::Mark;
 use super::membership;
+use super::replication::inbox::{append_from_wire, snapshot_meta};
+use super::snapshot::marker::Mark;
+use super::storage::applied::Applied;
+use super::storage::log_store::{decode_position, decode_vote, encode_position, encode_vote};
 use super::types::{missing, vote_from_wire};
 use crate::rpc::message::request;
 use crate::types::Result;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::snapshot::staging::{Staged, Staging};
 use super::snapshot::{Chunks, travelling};
-use super::staging::{Staged, Staging};
 use crate::engine::{Batch, Engine, Family, View, keys};
 use crate::raft::{Apply, Reply};
 use crate::rpc::message::SnapshotChunk;

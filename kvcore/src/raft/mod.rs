@@ -9,8 +9,8 @@
 //! Consensus Algorithm*, 2014; pre-vote and read index from Ongaro's thesis). This floor is the one
 //! place that knows it, and gives it its three hands:
 //!
-//! - [`log_store`]: the group's log, on the node's shared segment log or in memory;
-//! - [`state_machine`]: committed entries become engine batches, with the position they came from in
+//! - [`storage::log_store`]: the group's log, on the node's shared segment log or in memory;
+//! - [`storage::state_machine`]: committed entries become engine batches, with the position they came from in
 //!   the same batch;
 //! - `network` outwards and `inbox` inwards: appends keep their order on the shared link and are
 //!   pipelined.
@@ -20,57 +20,41 @@
 //!
 //! A log does not grow for ever: whoever runs the groups has them trimmed ([`Group::trim`]), down to what
 //! the engine has on disk. A replica that lacks what is gone gets a `snapshot`: the group's part of the
-//! engine, in files that travel apart from the log and become its state in one step ([`staging`]).
+//! engine, in files that travel apart from the log and become its state in one step ([`snapshot::staging`]).
 //!
 //! Payloads are opaque bytes here: what they mean is decided one floor up. All groups are of one type,
 //! because each instantiation of the library costs a minute of compile time.
 
-mod answers;
-mod applied;
-mod arrival;
-mod ask;
-pub mod audit;
 mod blocking;
-mod companion;
 mod config;
-mod fault;
-mod folder;
 #[doc(hidden)]
 pub mod fuzzing;
-mod gathering;
-mod generation;
 pub mod group;
-mod hold;
-mod idle;
-mod inbox;
+mod group_lock;
 #[cfg(test)]
 #[path = "journal_test.rs"]
 mod journal;
 mod lease;
-pub mod log_store;
-mod mark;
 mod membership;
-mod memory_log;
-mod network;
-mod pace;
-mod progress;
-mod quiescence;
-mod quorum;
-mod reading;
+mod replication;
 mod snapshot;
-pub mod staging;
-pub mod state_machine;
-mod trim;
+mod storage;
 mod types;
 mod vote_hold;
-mod voters;
 
 pub(crate) use blocking::{blocking, blocking_in_place};
+pub use group::idle::Idle;
+pub use group::voters::Voters;
 pub use group::{Group, GroupOptions, Health};
-pub use idle::Idle;
-pub use log_store::{LogStore, Weight};
-pub use memory_log::MemoryLog;
-pub use staging::Staging;
-pub use state_machine::Apply;
+pub use snapshot::staging::Staging;
+pub use storage::log_store::{LogStore, Weight};
+pub use storage::memory_log::MemoryLog;
+pub use storage::state_machine::Apply;
 pub use types::Reply;
-pub use voters::Voters;
+
+// Paths of the released version.
+#[doc(hidden)]
+pub use snapshot::staging;
+pub(crate) use storage::verify;
+#[doc(hidden)]
+pub use storage::{log_store, state_machine, verify as audit};

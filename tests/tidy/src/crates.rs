@@ -115,7 +115,7 @@ mod tests {
         assert_eq!(homes("kvcore/src/node/handlers.rs", "use {tonic::Status, prost::Message};"), 2);
         assert_eq!(homes("examples/standalone/src/main.rs", "use tonic::Status;"), 1);
         assert_eq!(homes("kvcore/src/engine/rocks/mod.rs", "use rocksdb::DB;"), 0);
-        assert_eq!(homes("kvcore/src/raft/group.rs", "use openraft::Raft;"), 0);
+        assert_eq!(homes("kvcore/src/raft/group/mod.rs", "use openraft::Raft;"), 0);
         assert_eq!(
             homes("kvcore/src/wal/a.rs", "#[cfg(test)] mod tests { use tonic::Status; }"),
             1

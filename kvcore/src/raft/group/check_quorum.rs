@@ -1,0 +1,58 @@
+//! Whether a group has a leader that a quorum answers, and how a leader without one steps down (CheckQuorum).
+
+use std::time::Duration;
+
+use openraft::Instant;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteRequest;
+
+use super::{Group, LAG};
+use crate::raft::replication::cancel_safe::ask;
+use crate::raft::types::{Vote, log_id};
+use crate::types::{Error, Result};
+
+/// No replica has this id.
+const NOBODY: u64 = 0;
+
+impl Group {
+    /// How long ago the leader here sent what a quorum has last answered; `None` if none has in this term.
+    pub fn quorum_age(&self) -> Option<Duration> {
+        let agreed = self.quiescence.agreed_age();
+        let metrics = self.metrics.borrow_watched();
+        let alone = metrics.membership_config.voter_ids().all(|id| id == metrics.id);
+        if alone {
+            return Some(Duration::ZERO);
+        }
+        metrics
+            .last_quorum_acked
+            .as_ref()
+            .map(|at| at.elapsed().min(agreed.unwrap_or(Duration::MAX)))
+    }
+
+    /// Whether this replica leads and a quorum answers it, or follows a leader that it hears from.
+    pub fn has_working_leader(&self) -> bool {
+        let age = if self.leads() { self.quorum_age() } else { self.quiescence.heard_age() };
+        self.leader().is_some() && age.is_some_and(|age| age <= self.progress.liveness_window())
+    }
+
+    /// Whether a quorum can count on this replica: it votes, has a working leader and has applied nearly all of the log.
+    pub fn is_current(&self) -> bool {
+        let applied = self.metrics.borrow_watched().last_applied.map_or(0, |at| at.index);
+        self.votes() && self.has_working_leader() && applied + LAG >= self.progress.committed()
+    }
+
+    /// Ends this replica's leadership of that term, unless a quorum has answered meanwhile; whether it did. openraft has
+    /// no call for that, so the replica votes for nobody in the next term.
+    ///
+    /// # Errors
+    /// `Internal` if the replica has stopped.
+    pub async fn step_down(&self, term: u64) -> Result<bool> {
+        let request =
+            VoteRequest::new(Vote::new(term + 1, NOBODY), self.log.state().last.map(log_id));
+        let voted = ask(&self.raft, |raft| async move { raft.vote(request).await }).await;
+        self.wake();
+        Ok(voted
+            .map_err(|error| Error::internal("the replica has stopped").because(error))?
+            .vote_granted)
+    }
+}

@@ -1,0 +1,192 @@
+//! Groups in which nothing happens, and whose leaders say nothing.
+//!
+//! A leader tells the others several times a second that it leads, and every replica looks at its clock more often than
+//! that: for hundreds of groups it is most of what an idle node does. So where nothing happens a group becomes quiet. The
+//! clocks of its replicas stand still, and the *node* of the leader says for all its quiet groups at once what their
+//! leaders would have said (the floor above sees to that; CockroachDB and TiKV do the same).
+//!
+//! To hear of the leader so is as good as to hear from it, and for as long:
+//!
+//! - *Votes.* For `election_max` after that the replica votes for nobody else, unless the leader itself hands over. Nor
+//!   does the leader, for as long after it has asked what all have agreed to.
+//! - *Elections.* A replica that hears nothing for longer than it would wait for a heartbeat has its clock go on, and
+//!   stands for election.
+//! - *Reads.* A quiet leader has no lease, since that rests on what replicas have acknowledged themselves. The first read
+//!   or write asks a majority, and whatever is asked of the leader has its clock go on, and those of the others with the
+//!   first that they hear from it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::cancel_safe::Raft;
+use crate::raft::types::Vote;
+use crate::types::ReplicaId;
+use crate::types::config::Timers;
+
+/// What the clock of a replica does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Clock {
+    Runs,
+    /// It stands still, and the replica leads.
+    Leads,
+    /// It stands still, and the replica has heard of its leader then.
+    Follows(Instant),
+}
+
+/// The quiescence of one replica.
+pub(crate) struct Quiescence {
+    raft: Raft,
+    /// For how long a replica that has heard of its leader votes for no other.
+    keeps: Duration,
+    /// For how long it waits to hear of it again.
+    waits: Duration,
+    /// Whether anything was asked of the replica since that was last looked at.
+    pub(crate) asked: AtomicBool,
+    /// Whether the clock stands still, for those who are in a hurry.
+    quiet: AtomicBool,
+    state: Mutex<State>,
+}
+
+struct State {
+    clock: Clock,
+    /// Whom this replica has promised its vote.
+    promised: Option<Vote>,
+    /// Until then no other one gets it.
+    until: Instant,
+    /// When all others were asked what they have last agreed to.
+    agreed: Option<Instant>,
+    /// When this follower last heard from or of its leader.
+    heard: Option<Instant>,
+}
+
+impl Quiescence {
+    /// A replica that starts: it owes its vote to the leader whom it followed before, if any. That one may be reading by
+    /// its lease, of which openraft forgets over a restart that it was granted.
+    pub(crate) fn new(
+        replica: ReplicaId,
+        raft: Raft,
+        timers: &Timers,
+        promised: Option<Vote>,
+    ) -> Arc<Quiescence> {
+        let until = Instant::now() + timers.election_max;
+        Arc::new(Quiescence {
+            raft,
+            keeps: timers.election_max,
+            waits: waits(replica, timers),
+            asked: AtomicBool::new(true),
+            quiet: AtomicBool::new(false),
+            state: Mutex::new(State {
+                clock: Clock::Runs,
+                promised,
+                until,
+                agreed: None,
+                heard: None,
+            }),
+        })
+    }
+
+    /// Whose this replica's vote is, if nobody else may have it now.
+    pub(crate) fn promised(&self) -> Option<Vote> {
+        let state = self.state.lock();
+        state.promised.filter(|_| Instant::now() < state.until)
+    }
+
+    /// Notes that something is asked of the replica. If it leads, its clock goes on.
+    pub(crate) fn note_asked(&self) {
+        // All reads and writes come by here: they only look, as a rule.
+        if !self.asked.load(Ordering::SeqCst) {
+            self.asked.store(true, Ordering::SeqCst);
+        }
+        self.wake(|clock| clock == Clock::Leads);
+    }
+
+    /// Notes that the leader itself was heard.
+    pub(crate) fn note_heard(&self) {
+        self.state.lock().heard = Some(Instant::now());
+        self.wake(|_| true);
+    }
+
+    /// Whether all others have agreed to something that they were asked within that time.
+    pub(crate) fn agreed_within(&self, time: Duration) -> bool {
+        self.agreed_age().is_some_and(|age| age <= time)
+    }
+
+    /// How long ago all others were asked what they last agreed to.
+    pub(crate) fn agreed_age(&self) -> Option<Duration> {
+        self.state.lock().agreed.map(|asked| asked.elapsed())
+    }
+
+    /// How long ago this follower heard from or of its leader.
+    pub(crate) fn heard_age(&self) -> Option<Duration> {
+        self.state.lock().heard.map(|heard| heard.elapsed())
+    }
+
+    /// Has the clock go on if it stands still in such a way.
+    pub(crate) fn wake(&self, such: impl FnOnce(Clock) -> bool) {
+        if !self.quiet.load(Ordering::SeqCst) {
+            return;
+        }
+        let mut state = self.state.lock();
+        if state.clock != Clock::Runs && such(state.clock) {
+            state.clock = Clock::Runs;
+            self.quiet.store(false, Ordering::SeqCst);
+            self.raft.runtime_config().tick(true);
+        }
+    }
+
+    pub(crate) fn stop_clock(&self, clock: Clock, leader: Vote, heard: Instant) {
+        let mut state = self.state.lock();
+        state.promised = Some(leader);
+        state.until = state.until.max(heard + self.keeps);
+        if clock == Clock::Leads {
+            state.agreed = Some(heard);
+        }
+        state.heard = Some(heard);
+        state.clock = clock;
+        self.quiet.store(true, Ordering::SeqCst);
+        self.raft.runtime_config().tick(false);
+    }
+
+    /// When a quiescent follower resumes its election timer.
+    pub(crate) fn waits_until(&self) -> Option<Instant> {
+        if !self.quiet.load(Ordering::SeqCst) {
+            return None;
+        }
+        match self.state.lock().clock {
+            Clock::Follows(heard) => Some(heard + self.waits),
+            Clock::Runs | Clock::Leads => None,
+        }
+    }
+}
+
+/// How long a replica waits to hear of its leader: within the bounds in which openraft draws it, and no two replicas of a
+/// group equally long, so that they do not all stand for election at once.
+fn waits(replica: ReplicaId, timers: &Timers) -> Duration {
+    // The ids of a group lie close to each other, and such multiples far apart.
+    let part = (replica.0 as f64 * 0.618_033_988_749_895).fract();
+    let spread = timers.election_max.saturating_sub(timers.election_min);
+    timers.election_max + timers.election_min + spread.mul_f64(part)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_two_replicas_of_a_group_stand_for_election_at_once() {
+        let timers = Timers::default();
+        let (least, most) = (timers.election_max + timers.election_min, timers.election_max * 2);
+        for first in 0..1000 {
+            let mut all: Vec<_> =
+                (first..first + 5).map(|id| waits(ReplicaId(id), &timers)).collect();
+            all.sort();
+            assert!(all.iter().all(|waits| (least..=most).contains(waits)), "{all:?}");
+            let apart = all.windows(2).map(|two| two[1] - two[0]).min().unwrap();
+            assert!(apart >= Duration::from_millis(20), "{all:?}");
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! What openraft hears of a row of appends, in the order in which they were made.
+
+use futures::{Stream, StreamExt};
+use openraft::errors::{NetworkError, RPCError};
+use openraft::raft::{StreamAppendError, StreamAppendResult};
+
+use super::network::Rpc;
+use crate::raft::types::Consensus;
+use crate::types::{Error, Kind};
+
+/// The answers up to the first that is no success.
+///
+/// A link keeps the order of calls, but a call that waits for a link that is being dialed can be overtaken by the next one,
+/// if the other side dials meanwhile. That one is refused then, since the entries in front of it are missing, and
+/// openraft, which hears that they were taken, would conclude that the replica has lost them.
+pub(crate) fn until_failure(
+    answers: impl Stream<Item = Rpc<StreamAppendResult<Consensus>>>,
+) -> impl Stream<Item = Rpc<StreamAppendResult<Consensus>>> {
+    answers.scan((false, None), |(failed, taken), answer| {
+        if *failed {
+            return std::future::ready(None);
+        }
+        let answer = match answer {
+            Ok(Err(StreamAppendError::Conflict(at))) if *taken >= Some(at) => {
+                Err(RPCError::Network(NetworkError::new(&overtaken())))
+            }
+            answer => answer,
+        };
+        match &answer {
+            Ok(Ok(matched)) => *taken = (*taken).max(*matched),
+            _ => *failed = true,
+        }
+        std::future::ready(Some(answer))
+    })
+}
+
+fn overtaken() -> Error {
+    Error::new(Kind::Unavailable, "an append was overtaken by the next one")
+}

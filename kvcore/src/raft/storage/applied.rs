@@ -1,0 +1,68 @@
+//! How far a replica has applied its group's log.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::engine::{Engine, Family, keys};
+use crate::raft::membership;
+use crate::raft::types::{SnapshotMeta, StoredMembership, log_id, position};
+use crate::types::{Error, GroupId, Kind, Result};
+use crate::wal::Position;
+
+/// How far a group has been applied, as stored beside its data.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Applied {
+    pub(crate) position: Option<Position>,
+    pub(crate) membership_position: Option<Position>,
+    pub(crate) membership: Bytes,
+}
+
+impl Applied {
+    /// What was found in the engine; nothing has been applied where there is nothing.
+    pub(crate) fn stored(found: Option<Bytes>) -> Result<Applied> {
+        found.map_or_else(|| Ok(Applied::default()), |bytes| Applied::decode(&bytes))
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Applied> {
+        postcard::from_bytes(bytes).map_err(|error| {
+            Error::new(Kind::Corruption, "stored position does not parse").because(error)
+        })
+    }
+
+    pub(crate) fn encode(&self) -> Result<Bytes> {
+        postcard::to_stdvec(self)
+            .map(Bytes::from)
+            .map_err(|error| Error::internal("position cannot be encoded").because(error))
+    }
+
+    pub(crate) fn membership(&self) -> Result<StoredMembership> {
+        if self.membership.is_empty() {
+            return Ok(StoredMembership::default());
+        }
+        let membership = membership::decode(&self.membership)?;
+        Ok(StoredMembership::new(self.membership_position.map(log_id), membership))
+    }
+
+    pub(crate) fn meta(&self) -> Result<SnapshotMeta> {
+        Ok(SnapshotMeta {
+            last_log_id: self.position.map(log_id),
+            last_membership: self.membership()?,
+        })
+    }
+
+    pub(crate) fn from_meta(meta: &SnapshotMeta) -> Result<Applied> {
+        Ok(Applied {
+            position: meta.last_log_id.as_ref().map(position),
+            membership_position: meta.last_membership.log_id().as_ref().map(position),
+            membership: membership::encode(meta.last_membership.membership())?,
+        })
+    }
+}
+
+/// How far a replica's state is on disk, which may be less than what it has applied.
+///
+/// # Errors
+/// `Corruption` for what does not parse; the engine's own.
+pub(crate) fn persisted(engine: &dyn Engine, group: GroupId) -> Result<Applied> {
+    Applied::stored(engine.get_persisted(Family::Meta, &keys::applied(group))?)
+}
