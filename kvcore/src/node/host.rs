@@ -10,8 +10,8 @@ use parking_lot::RwLock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::damage::Damage;
 use super::storage::Storage;
+use super::storage::corruption::Damage;
 use crate::engine::{erasure, keys};
 use crate::metadata::State;
 use crate::partition::{ReadPools, Replica, ReplicaOptions};

@@ -27,49 +27,22 @@
 //! Each task looks at the newest map, does what is next and waits for a change: none holds a plan of
 //! its own, so a task that starts anew, on this node or another, goes on from where things are.
 
-mod administration;
-mod availability;
-mod berths;
-mod catch_up;
-mod check_quorum;
-mod core;
-mod damage;
-mod departure;
-mod directory;
-mod disk_monitor;
-mod founding;
-mod front;
-mod handlers;
+mod admin;
+mod context;
 mod health;
 mod host;
-mod identity;
-mod incarnation;
-#[cfg(feature = "rocksdb")]
-mod inspection;
-mod liveness;
-mod meter;
-mod mover;
-mod operations;
-mod proposal;
-mod quiescence;
-mod readiness;
-mod rebalancer;
-mod ring;
-mod space;
-mod start;
-mod status;
+mod lifecycle;
+mod rebalance;
+mod replicas;
+mod service;
 mod storage;
-mod succession;
-mod trimmer;
-mod upgrade;
-mod upkeep;
-mod vitals;
-mod voters;
 
-pub use self::core::Departure;
+pub use admin::ring_status::{
+    MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, parse,
+};
+pub use admin::status::{MemberStatus, Report, Status};
+pub use admin::upgrade::{MemberLevel, UpgradeStatus};
+pub use context::Departure;
+pub use lifecycle::start::Node;
 #[cfg(feature = "rocksdb")]
-pub use inspection::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
-pub use ring::{MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, parse};
-pub use start::Node;
-pub use status::{MemberStatus, Report, Status};
-pub use upgrade::{MemberLevel, UpgradeStatus};
+pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};

@@ -112,7 +112,10 @@ mod tests {
     fn a_crate_stays_at_home() {
         assert_eq!(homes("kvcore/src/partition/apply.rs", "use openraft::Raft;"), 1);
         assert_eq!(homes("kvcore/src/engine/memory.rs", "fn f() -> rocksdb::DB {}"), 1);
-        assert_eq!(homes("kvcore/src/node/handlers.rs", "use {tonic::Status, prost::Message};"), 2);
+        assert_eq!(
+            homes("kvcore/src/node/service/dispatch.rs", "use {tonic::Status, prost::Message};"),
+            2
+        );
         assert_eq!(homes("examples/standalone/src/main.rs", "use tonic::Status;"), 1);
         assert_eq!(homes("kvcore/src/engine/rocks/mod.rs", "use rocksdb::DB;"), 0);
         assert_eq!(homes("kvcore/src/raft/group/mod.rs", "use openraft::Raft;"), 0);

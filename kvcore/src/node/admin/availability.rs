@@ -1,0 +1,49 @@
+//! Which partitions are under-replicated or unavailable, as one node sees them.
+
+use std::sync::Arc;
+
+use crate::metadata::State;
+use crate::node::context::Core;
+use crate::node::rebalance::plan::{decides, propose};
+use crate::types::{NodeId, PartitionId, Result};
+
+/// The partitions with fewer replicas than the cluster could give them.
+pub(crate) fn under_replicated(state: &State) -> impl Iterator<Item = PartitionId> {
+    let wanted = state.replication_factor();
+    state.table.iter().map(|(id, _)| id).filter(move |id| state.sound(*id) < wanted)
+}
+
+/// How many replicas a node is to get of under-replicated partitions, in moves that have not begun.
+pub(crate) async fn unplaced(state: Arc<State>, node: NodeId) -> Result<usize> {
+    let absent: Vec<_> =
+        under_replicated(&state).filter(|id| state.hosted(*id, node).is_none()).collect();
+    if absent.is_empty() {
+        return Ok(0);
+    }
+    let target = propose(state).await?.after();
+    Ok(absent
+        .iter()
+        .filter_map(|id| target.get(usize::from(id.0)))
+        .filter(|nodes| nodes.contains(&node))
+        .count())
+}
+
+/// The partitions that do not serve through this node. For one without a voter here it goes by the holders' reports.
+pub(crate) fn leaderless(core: &Core) -> Vec<PartitionId> {
+    let (state, routable, vitals) = (core.state(), core.routable(), core.vitals.lock().clone());
+    let unusable = state.table.iter().filter(|(id, placed)| {
+        let led = match core.host.replica(*id).filter(|replica| replica.group().votes()) {
+            Some(replica) => {
+                replica.group().has_working_leader()
+                    && replica.group().leader().is_some_and(|(_, node)| routable.contains(&node))
+            }
+            None => placed
+                .replicas
+                .iter()
+                .filter_map(|holder| vitals.get(&holder.node))
+                .any(|report| !report.leaderless.contains(&id.0.into())),
+        };
+        !led || !decides(&state, *id, &routable)
+    });
+    unusable.map(|(id, _)| id).collect()
+}

@@ -1,0 +1,102 @@
+//! Cluster-wide checks for operators: is every replica up to date, and may a node be stopped?
+//!
+//! Both ask all members afresh. A replica counts only if its own node reports it as up to date.
+
+use std::collections::BTreeSet;
+
+use super::availability::under_replicated;
+use crate::metadata::State;
+use crate::node::context::Core;
+use crate::node::rebalance::metadata_voters;
+use crate::node::storage::space::Level;
+use crate::raft::Group;
+use crate::rpc::message;
+use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
+
+/// How many partitions a message lists.
+const LISTED: usize = 16;
+
+/// The replicas here that are up to date.
+pub(crate) fn current(core: &Core) -> Vec<u64> {
+    core.groups_that(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
+}
+
+/// What keeps the cluster from being healthy, or from doing `without` a member. Empty if nothing does.
+///
+/// # Errors
+/// `NotFound` if `without` is no member.
+pub(crate) async fn check(core: &Core, without: Option<NodeId>) -> Result<Vec<String>> {
+    let mut pongs = core.survey(message::Ping { current: true, ..message::Ping::default() }).await;
+    let (state, full) = (core.state(), core.space.level() > Level::Plenty);
+    for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
+        pong.current = assumed(&state, *node, pong);
+    }
+    pongs.insert(
+        core.node,
+        message::Pong { full, current: current(core), ..message::Pong::default() },
+    );
+    let staying = pongs.iter().filter(|(node, _)| Some(**node) != without);
+    let current: BTreeSet<_> =
+        staying.flat_map(|(_, pong)| pong.current.iter().copied().map(ReplicaId)).collect();
+    let (metadata, mut problems) = (core.metadata.group(), Vec::new());
+    let voting = metadata.voters().voters;
+    if !metadata.has_working_leader() {
+        problems.push("the metadata group has no leader".into());
+    } else if !metadata.settled(&voting) {
+        problems.push("the metadata group is changing its voters".into());
+    }
+    if let Some(node) = without {
+        if !state.members.contains_key(&node) {
+            return Err(Error::new(Kind::NotFound, "no such member").with("node", node));
+        }
+        if voting.intersection(&current).count() * 2 <= voting.len() {
+            problems.push("the metadata group would have no quorum".into());
+        }
+        let lost = state.table.iter().map(|(id, _)| id).filter(|id| {
+            state.electorates(*id).iter().any(|voters| {
+                voters.iter().any(|voter| voter.node == node)
+                    && voters.iter().filter(|voter| current.contains(&voter.id)).count() * 2
+                        <= voters.len()
+            })
+        });
+        problems.extend(list("partitions that would have no quorum", lost));
+        return Ok(problems);
+    }
+    for member in state.members.values() {
+        let problem = match pongs.get(&member.node) {
+            None => "does not answer; start or remove it",
+            Some(pong) if pong.full => "has a full disk",
+            Some(_) => continue,
+        };
+        problems.push(format!("node {} at {} {problem}", member.node, member.address));
+    }
+    if !metadata_voters::choose(&state, &voting).is_subset(&current) {
+        problems.push("a metadata voter is not up to date".into());
+    }
+    problems.extend(list("under-replicated partitions", under_replicated(&state)));
+    let behind = state
+        .table
+        .iter()
+        .filter(|(_, placed)| placed.replicas.iter().any(|replica| !current.contains(&replica.id)));
+    problems.extend(list(
+        "partitions with a replica that is down, behind or without a leader",
+        behind.map(|(id, _)| id),
+    ));
+    Ok(problems)
+}
+
+/// A level 0 version does not report its replicas one by one. They count if all of them run.
+fn assumed(state: &State, node: NodeId, pong: &message::Pong) -> Vec<u64> {
+    let hosted: Vec<_> = state.table.iter().filter_map(|(id, _)| state.hosted(id, node)).collect();
+    let running = pong.replicas as usize >= hosted.len();
+    let metadata = state.members.get(&node).map(|member| member.metadata);
+    hosted.into_iter().filter(|_| running).chain(metadata).map(|replica| replica.0).collect()
+}
+
+fn list(what: &str, mut partitions: impl Iterator<Item = PartitionId>) -> Option<String> {
+    let mut listed: Vec<_> = partitions.by_ref().take(LISTED).map(|id| id.to_string()).collect();
+    if let more @ 1.. = partitions.count() {
+        listed.push(format!("and {more} more"));
+    }
+    (!listed.is_empty()).then(|| format!("{what}: {}", listed.join(", ")))
+}

@@ -1,0 +1,97 @@
+//! Reports and raises the cluster's feature level.
+//!
+//! Invariant: the level rises only after every member has locked older versions out of its data directory. No directory
+//! is locked before all members have confirmed that they support the level. An interrupted finalization can be repeated.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::ring_status::json;
+use crate::metadata::{Change, State};
+use crate::node::context::Core;
+use crate::raft::blocking;
+use crate::rpc::message;
+use crate::types::level::{FeatureLevel, SUPPORTED};
+use crate::types::{Error, Kind, Result};
+
+/// The feature level of a cluster, and the levels that its members support.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UpgradeStatus {
+    /// The level in force.
+    pub level: u32,
+    /// Every member.
+    pub members: Vec<MemberLevel>,
+}
+
+/// One member in an [`UpgradeStatus`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberLevel {
+    /// The member's id.
+    pub id: String,
+    /// Its address.
+    pub address: String,
+    /// The highest level that it supports; `None` if it did not answer.
+    pub supported: Option<u32>,
+}
+
+/// Answers an `Upgrade` request.
+pub(crate) async fn run(
+    core: &Core,
+    finalize: bool,
+    timeout: Duration,
+) -> Result<message::Upgraded> {
+    let state = core.state();
+    let pongs = core.survey(message::Ping::default()).await;
+    let members = state.members.values().map(|member| MemberLevel {
+        id: member.node.to_string(),
+        address: member.address.clone(),
+        supported: match member.node == core.node {
+            true => Some(SUPPORTED.into()),
+            false => pongs.get(&member.node).map(|pong| pong.supported_level),
+        },
+    });
+    let mut status = UpgradeStatus { level: state.level.into(), members: members.collect() };
+    if finalize && state.level < SUPPORTED {
+        status.members.iter().try_for_each(check_support)?;
+        raise(core, &state, timeout).await?;
+        status.level = SUPPORTED.into();
+    }
+    Ok(message::Upgraded { json: json(&status)? })
+}
+
+fn check_support(member: &MemberLevel) -> Result<()> {
+    let error = match member.supported {
+        Some(level) if level >= SUPPORTED.into() => return Ok(()),
+        Some(_) => Error::new(
+            Kind::InvalidArgument,
+            "a member runs an older version; upgrade it before finalizing",
+        ),
+        None => Error::new(
+            Kind::Unavailable,
+            "a member does not answer; start or remove it before finalizing",
+        ),
+    };
+    Err(error.with("node", &member.id).with("address", &member.address))
+}
+
+async fn raise(core: &Core, state: &State, timeout: Duration) -> Result<()> {
+    let members: Vec<_> = state.members.keys().copied().collect();
+    let request = message::PrepareLevel { level: SUPPORTED.into() };
+    let others = members.iter().filter(|node| **node != core.node);
+    let prepared: Vec<_> =
+        others.map(|node| core.pool.node(*node).call(request.into(), timeout)).collect();
+    prepare(core, SUPPORTED).await?;
+    futures::future::try_join_all(prepared).await?;
+    core.decide(&Change::Raise { level: SUPPORTED, members }, timeout).await?;
+    tracing::info!(level = SUPPORTED, "upgrade finalized");
+    Ok(())
+}
+
+/// Locks versions below that level out of this node's data directory.
+pub(crate) async fn prepare(core: &Core, level: FeatureLevel) -> Result<()> {
+    let storage = core.storage.clone();
+    blocking(move || storage.raise_level(level)).await
+}

@@ -1,0 +1,74 @@
+//! Makes leaders step down that no quorum answers. Otherwise a follower that still hears such a leader would refuse
+//! to vote for another. This also ends a leadership transfer that does not complete, since it stops the heartbeats.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::node::context::Core;
+use crate::raft::Group;
+
+/// The least time between two checks; else half an election timeout.
+const PERIOD: Duration = Duration::from_millis(500);
+/// Failed checks in a row after which a leader steps down. They are counted, so that a pause of this process is only one.
+const MISSES: u32 = 3;
+/// The same for a new leader, whose followers first have to sync its vote.
+const FIRST_MISSES: u32 = 8;
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let period = (core.config.timers.election_max / 2).max(PERIOD);
+    let mut misses = BTreeMap::new();
+    loop {
+        tokio::time::sleep(period).await;
+        let before = std::mem::take(&mut misses);
+        for group in core.groups_that(Group::leads) {
+            let (id, age) = (group.tag().group, group.quorum_age());
+            let Some(term) = group.leads_in().filter(|_| age.is_none_or(|age| age > 2 * period))
+            else {
+                continue;
+            };
+            let count = before.get(&(id, term)).unwrap_or(&0) + 1;
+            misses.insert((id, term), count);
+            let limit = if age.is_some() { MISSES } else { FIRST_MISSES };
+            if count >= limit
+                && let Ok(Ok(true)) = tokio::time::timeout(period, group.step_down(term)).await
+            {
+                tracing::warn!(group = %id, term, "the leader has lost its quorum and steps down");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::Node;
+    use crate::node::service::dispatch::tests::seam;
+    use crate::types::config::NodeConfig;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_transfer_to_a_stopped_node_expires() {
+        let mut config = NodeConfig::default();
+        config.founding.partitions = Some(1);
+        let first = Node::start(config.clone(), seam()).await.unwrap();
+        config.join = vec![first.address().into()];
+        let follower = Node::start(config.clone(), seam()).await.unwrap();
+        let stopped = Node::start(config, seam()).await.unwrap();
+        let (group, target) =
+            (first.core.metadata.group(), stopped.core.metadata.group().tag().replica);
+        stopped.stop().await.unwrap();
+        let group = if group.leads() { group } else { follower.core.metadata.group() };
+        let term = group.leads_in().unwrap();
+        group.hand_over(target).await.unwrap();
+        let expired = async {
+            while group.leads_in() == Some(term) {
+                group.changed(PERIOD).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), expired).await.unwrap();
+        drop(group);
+        follower.stop().await.unwrap();
+        first.stop().await.unwrap();
+    }
+}

@@ -1,0 +1,157 @@
+//! How a node is: what it tells the others in its answers to their pings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::engine::{Family, keys};
+use crate::node::context::{Core, Measured, Vitals};
+use crate::node::storage::space::Level;
+use crate::partition::Replica;
+use crate::rpc::message::{self, reply, request};
+use crate::types::{GroupId, PartitionId, Result};
+
+/// How often it is looked how large the replicas are.
+const PERIOD: Duration = Duration::from_secs(3);
+/// How often it is looked whether one leads by now that has not been measured: nobody gets it before.
+const STEP: Duration = Duration::from_millis(100);
+
+impl From<&message::Pong> for Vitals {
+    fn from(pong: &message::Pong) -> Vitals {
+        Vitals {
+            full: pong.full,
+            replicas: pong.replicas as usize,
+            leaders: pong.leaders as usize,
+            bytes: pong.bytes,
+            room: pong.room,
+            leaderless: pong.leaderless.clone(),
+        }
+    }
+}
+
+/// This node's own.
+pub(crate) fn own(core: &Core) -> Vitals {
+    Vitals {
+        full: core.space.level() > Level::Plenty,
+        replicas: core.host.replicas().len(),
+        leaders: core.host.replicas().iter().filter(|replica| replica.group().leads()).count(),
+        bytes: core.sizes.lock().values().map(|measured| measured.bytes).sum(),
+        room: core.space.room(),
+        leaderless: leaderless(core),
+    }
+}
+
+fn leaderless(core: &Core) -> Vec<u32> {
+    let state = core.state();
+    let hosted =
+        state.table.iter().map(|(id, _)| id).filter(|id| state.hosted(*id, core.node).is_some());
+    let led = |id: &PartitionId| {
+        core.host.replica(*id).is_some_and(|replica| replica.group().has_working_leader())
+    };
+    hosted.filter(|id| !led(id)).map(|id| id.0.into()).collect()
+}
+
+/// How large each partition is that this node leads, and how much of it is on its way to another; without those that
+/// have not been measured yet.
+pub(crate) fn led(core: &Core) -> Vec<message::PartitionSize> {
+    let sizes = core.sizes.lock().clone();
+    let staging = core.storage.staging();
+    let led = core.host.replicas().into_iter().filter(|replica| replica.group().leads());
+    let size = |partition: PartitionId| {
+        let measured = sizes.get(&partition).filter(|measured| measured.whole)?;
+        Some(message::PartitionSize {
+            partition: partition.0.into(),
+            bytes: measured.bytes,
+            sent: staging.sent(GroupId::Partition(partition)),
+        })
+    };
+    led.filter_map(|replica| size(replica.partition())).collect()
+}
+
+/// Which of these replicas run here and can lead, that of metadata among them.
+pub(crate) fn ready(core: &Core, heirs: &[u64]) -> Vec<u64> {
+    if heirs.is_empty() || core.stopping.load(Ordering::Acquire) {
+        return Vec::new();
+    }
+    let partitions = core.host.replicas().into_iter().map(|replica| replica.group().clone());
+    let able = partitions.chain([core.metadata.group()]).filter(|group| group.can_take_over());
+    able.map(|group| group.tag().replica.0).filter(|id| heirs.contains(id)).collect()
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    loop {
+        let inner = core.clone();
+        let measured = tokio::task::spawn_blocking(move || measure(&inner)).await;
+        match measured {
+            Ok(Ok(sizes)) => *core.sizes.lock() = sizes,
+            // The state is being opened anew, perhaps.
+            Ok(Err(error)) => tracing::debug!(%error, "the replicas are not measured"),
+            // Only the end of the node ends it.
+            Err(_) => return,
+        }
+        let due = Instant::now() + PERIOD;
+        loop {
+            tokio::time::sleep(STEP).await;
+            if Instant::now() >= due || lacks_some(&core) {
+                break;
+            }
+        }
+    }
+}
+
+/// Whether a replica leads here of which nobody knows how large it is.
+fn lacks_some(core: &Core) -> bool {
+    let sizes = core.sizes.lock();
+    let known = |partition| sizes.get(&partition).is_some_and(|measured| measured.whole);
+    let replicas = core.host.replicas();
+    replicas.iter().any(|replica| !known(replica.partition()) && replica.group().leads())
+}
+
+/// Measures the replicas here. Blocks: what the files hold stands in blocks of theirs.
+fn measure(core: &Core) -> Result<BTreeMap<PartitionId, Measured>> {
+    let engine = core.storage.engine();
+    let replicas = core.host.replicas();
+    let size = |replica: &Arc<Replica>| {
+        let (partition, whole) = (replica.partition(), replica.group().votes());
+        let range = keys::data_range(GroupId::Partition(partition));
+        let bytes = engine.approximate_bytes(Family::Data, range)?;
+        Ok((partition, Measured { bytes, whole }))
+    };
+    replicas.iter().map(size).collect()
+}
+
+/// How long a member may take to say how large its partitions are.
+const SURVEY: Duration = Duration::from_secs(1);
+
+/// How large a partition is, and how much of it is on its way.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Size {
+    pub(crate) bytes: u64,
+    pub(crate) sent: u64,
+}
+
+/// How large the partitions are, as their leaders say that can be reached.
+pub(crate) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
+    let linked = core.pool.linked().borrow().clone();
+    let asked = linked.iter().map(|node| {
+        core.pool.node(*node).call(
+            request::Body::Ping(message::Ping { sizes: true, ..message::Ping::default() }),
+            SURVEY,
+        )
+    });
+    let mut sizes = led(core);
+    for answer in futures::future::join_all(asked).await {
+        if let Ok(reply::Body::Pong(pong)) = answer {
+            sizes.extend(pong.sizes);
+        }
+    }
+    let size = |told: message::PartitionSize| {
+        let partition = PartitionId(u16::try_from(told.partition).ok()?);
+        Some((partition, Size { bytes: told.bytes, sent: told.sent }))
+    };
+    sizes.into_iter().filter_map(size).collect()
+}

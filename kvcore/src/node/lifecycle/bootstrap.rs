@@ -1,0 +1,270 @@
+//! How a node comes to its place in a cluster: it has one, it is let into one, or it founds one.
+//!
+//! A node that was given addresses to join never founds a cluster by itself: two halves of one
+//! intended cluster would each accept writes. Only `bootstrap` or `bootstrap_expect` lets it, and only if
+//! none of the addresses belongs to a cluster.
+//!
+//! Nodes that may bootstrap exclude each other with one flag each. A node sets its flag, then probes all addresses, and
+//! creates the cluster only if it sees no other flag. Of two such nodes, the one that probes later sees the other's flag.
+//! A node clears its flag while it sees that of a lower id, so one of them proceeds. With `bootstrap_expect` every address
+//! must answer, so neither a network partition nor a wiped disk can hide a flag or an existing cluster.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::metadata::{Change, Metadata, NewMember};
+use crate::node::context::Core;
+use crate::node::storage::identity::Place;
+use crate::rpc::message::{self, reply, request};
+use crate::rpc::{Pool, Probed, convert};
+use crate::types::config::{ClusterConfig, NodeConfig};
+use crate::types::level::{self, FeatureLevel};
+use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
+
+/// How long one address may take to answer.
+const DIAL: Duration = Duration::from_secs(2);
+/// How long a join may take to be decided.
+const JOIN: Duration = Duration::from_secs(5);
+/// How long a founding may take to be decided.
+const FOUND: Duration = Duration::from_secs(10);
+/// How often a founder looks whether its group has a leader.
+const LOOK: Duration = Duration::from_millis(20);
+/// Between two rounds of asking everybody.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Between two log lines about what the node waits for.
+const REPORT: Duration = Duration::from_secs(5);
+
+/// A node on its way to a place.
+pub(crate) struct Seeker<'a> {
+    pub(crate) node: NodeId,
+    pub(crate) address: &'a str,
+    pub(crate) config: &'a NodeConfig,
+    pub(crate) pool: &'a Pool,
+    pub(crate) seam: &'a Seam,
+}
+
+impl Seeker<'_> {
+    /// Finds a place for a node that has none.
+    ///
+    /// # Errors
+    /// `Unavailable` if nobody to join answered in time; what the cluster refused the node with.
+    pub(crate) async fn find(&self, deadline: Instant) -> Result<Place> {
+        let config = self.config;
+        let (mut flag, mut cluster_seen) = (config.join.is_empty() || config.bootstrap, false);
+        let mut report = Instant::now() + REPORT;
+        loop {
+            self.pool.set_bootstrapping(flag);
+            let probes = futures::future::join_all(
+                config.join.iter().map(|address| self.pool.probe(address)),
+            )
+            .await;
+            let members: Vec<_> = config
+                .join
+                .iter()
+                .zip(&probes)
+                .filter_map(|(address, probe)| Some((address, probe.as_ref().ok()?.cluster?)))
+                .collect();
+            let flags = probes
+                .iter()
+                .flatten()
+                .filter(|other| other.bootstrapping && other.node != self.node);
+            let rival = flags.map(|other| other.node).min();
+            let flagged = std::mem::take(&mut flag);
+            cluster_seen |= !members.is_empty();
+            let obstacle = if cluster_seen {
+                match self.join(&members).await {
+                    Ok(place) => return Ok(place),
+                    Err(error) => error,
+                }
+            } else if let Err(error) = self.check_bootstrap(&probes) {
+                error
+            } else if flagged && rival.is_none() {
+                return Ok(Place {
+                    cluster: ClusterId(self.seam.next_u128().max(1)),
+                    metadata: Metadata::FOUNDER,
+                    level: config.feature_level.unwrap_or(level::SUPPORTED),
+                    founding: Some(config.founding.found(config.data_dir.is_some())?),
+                });
+            } else {
+                flag = rival.is_none_or(|rival| self.node < rival);
+                Error::new(Kind::Unavailable, "another node is creating the cluster")
+            };
+            if lasting(obstacle.kind()) {
+                return Err(obstacle);
+            }
+            if Instant::now() + PAUSE >= deadline {
+                return Err(Error::new(Kind::Unavailable, "nobody to join answered in time")
+                    .with("join", config.join.join(","))
+                    .with("start_timeout_ms", config.start_timeout.as_millis())
+                    .because(obstacle));
+            }
+            if Instant::now() >= report {
+                report = Instant::now() + REPORT;
+                tracing::info!(reason = %obstacle, "waiting for other nodes");
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// For a node that has a place: checks that the addresses it was given do not belong to another
+    /// cluster. Addresses that do not answer are no reason not to start.
+    ///
+    /// # Errors
+    /// `WrongCluster`.
+    pub(crate) async fn check(&self, ours: ClusterId) -> Result<()> {
+        let probes = futures::future::join_all(
+            self.config.join.iter().map(|address| self.pool.probe(address)),
+        )
+        .await;
+        for (address, probe) in self.config.join.iter().zip(probes) {
+            match probe {
+                Ok(Probed { cluster: Some(theirs), .. }) if theirs != ours => {
+                    return Err(Error::new(
+                        Kind::WrongCluster,
+                        "the data directory belongs to another cluster than the address to join",
+                    )
+                    .with("address", address)
+                    .with("theirs", theirs)
+                    .with("ours", ours));
+                }
+                Err(error) => tracing::debug!(%error, address, "address to join does not answer"),
+                Ok(probed) => self.pool.set_address(probed.node, &probed.address),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether enough nodes answered for this one to create a cluster.
+    fn check_bootstrap(&self, probes: &[Result<Probed>]) -> Result<()> {
+        let config = self.config;
+        if config.bootstrap_expect.is_none() && (config.bootstrap || config.join.is_empty()) {
+            return Ok(());
+        }
+        if let Some(cause) = probes.iter().find_map(|probe| probe.as_ref().err()) {
+            let Some(expected) = config.bootstrap_expect else { return Err(cause.again()) };
+            let missing = config.join.iter().zip(probes).filter(|(_, probe)| probe.is_err());
+            let missing: Vec<_> = missing.map(|(address, _)| address.as_str()).collect();
+            return Err(Error::new(
+                cause.kind(),
+                "bootstrap needs every node in join; start the missing ones",
+            )
+            .with("bootstrap_expect", expected)
+            .with("missing", missing.join(","))
+            .because(cause.again()));
+        }
+        let nodes: BTreeSet<_> =
+            probes.iter().flatten().map(|probe| probe.node).chain([self.node]).collect();
+        match config.bootstrap_expect {
+            Some(expected) if nodes.len() >= expected.into() => Ok(()),
+            Some(expected) => Err(Error::new(
+                Kind::InvalidArgument,
+                "join lists fewer nodes than expected; add the others",
+            )
+            .with("nodes", nodes.len())
+            .with("bootstrap_expect", expected)),
+            None => Err(Error::new(
+                Kind::Unavailable,
+                "no node belongs to a cluster yet; set bootstrap_expect to create one",
+            )),
+        }
+    }
+
+    /// Asks these members in turn.
+    async fn join(&self, members: &[(&String, ClusterId)]) -> Result<Place> {
+        if let Some([(one, _), (other, _)]) =
+            members.array_windows().find(|[one, other]| one.1 != other.1)
+        {
+            return Err(Error::new(
+                Kind::WrongCluster,
+                "the addresses to join belong to different clusters; list those of one",
+            )
+            .with("address", one)
+            .with("other", other));
+        }
+        let mut last = Error::new(Kind::Unavailable, "there is nobody to join");
+        for (address, _) in members {
+            match self.ask(address).await {
+                Ok(place) => return Ok(place),
+                Err(error) if lasting(error.kind()) => {
+                    return Err(Error::new(error.kind(), "the cluster does not let this node in")
+                        .with("address", address)
+                        .because(error));
+                }
+                Err(error) => last = error,
+            }
+        }
+        Err(last)
+    }
+
+    async fn ask(&self, address: &str) -> Result<Place> {
+        let config = self.config;
+        let peer = self.pool.address_peer(address);
+        let caller = peer.connect(DIAL).await?;
+        if caller.cluster.is_none() {
+            return Err(Error::new(Kind::Unavailable, "the node there belongs to no cluster yet"));
+        }
+        let join = message::Join {
+            node: self.node.0,
+            address: self.address.to_owned(),
+            zone: config.zone.clone().unwrap_or_default(),
+            weight_milli: config.weight_milli()?,
+            durable: config.data_dir.is_some(),
+            partitions: config.founding.partitions.map(u32::from),
+            replication_factor: config.founding.replication_factor.map(u32::from),
+            vnodes: config.founding.vnodes,
+            supported_level: level::SUPPORTED.into(),
+        };
+        let reply::Body::Joined(joined) = peer.call(request::Body::Join(join), JOIN).await? else {
+            return Err(Error::internal("joining was answered with something else"));
+        };
+        for member in &joined.members {
+            self.pool.set_address(NodeId(member.node), &member.address);
+        }
+        Ok(Place {
+            cluster: convert::required(convert::cluster_id(&joined.cluster)?, "cluster")?,
+            metadata: ReplicaId(joined.metadata_replica),
+            founding: None,
+            level: level::known(joined.level)?,
+        })
+    }
+}
+
+/// Whether asking again would bring the same answer.
+fn lasting(kind: Kind) -> bool {
+    !matches!(kind, Kind::Unavailable | Kind::Timeout | Kind::Overloaded | Kind::Internal)
+}
+
+/// Founds the cluster, or finishes a founding that was interrupted.
+///
+/// # Errors
+/// What its group refuses it with; `Unavailable` if that elects nobody in time.
+pub(crate) async fn found(core: &Core, config: ClusterConfig, level: FeatureLevel) -> Result<()> {
+    core.metadata.found(core.node).await?;
+    if core.state().founded() {
+        return Ok(());
+    }
+    let deadline = Instant::now() + FOUND;
+    let founder = NewMember {
+        node: core.node,
+        address: core.address.clone(),
+        zone: core.config.zone.clone(),
+        weight_milli: core.config.weight_milli()?,
+    };
+    let change = match level {
+        0 => Change::Found { cluster: core.cluster, config, founder },
+        _ => Change::FoundAt { cluster: core.cluster, config, founder, level },
+    };
+    while !core.state().founded() {
+        match core.decide(&change, FOUND).await {
+            Ok(_) => return Ok(()),
+            // The group has elected nobody yet, or the founding is on its way here.
+            Err(error) if error.kind() == Kind::Unavailable && Instant::now() < deadline => {
+                core.metadata.group().changed(LOOK).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

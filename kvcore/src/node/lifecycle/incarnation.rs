@@ -1,0 +1,224 @@
+//! What a node does about [incarnations](crate::rpc::Incarnations): it stores those of its peers, stops when peers
+//! reject its own, and rejoins under a new id if its data directory is an old copy.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::bootstrap::Seeker;
+use crate::metadata::Member;
+use crate::node::context::{Core, Departure};
+use crate::node::storage::Storage;
+use crate::node::storage::directory::{Directory, PEERS};
+use crate::node::storage::identity::Identity;
+use crate::raft::blocking;
+use crate::rpc::{self, PeerRecord, Pool, Rejection};
+use crate::types::config::NodeConfig;
+use crate::types::os::replace_file;
+use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
+
+/// How often the file is written while it changes.
+const SAVE: Duration = Duration::from_secs(10);
+const PERIOD: Duration = Duration::from_millis(500);
+/// How long a starting node waits for a member that does not answer.
+const DIAL: Duration = Duration::from_secs(1);
+/// How long a peer may keep its link to a crashed incarnation. Keepalive pings end it after 2 s.
+const STALE_LINK: Duration = Duration::from_secs(6);
+
+/// The contents of the file.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    peers: Vec<PeerRecord>,
+    /// The id under which this directory was found to be an old copy. Its sequence may have caught up since.
+    old_copy: Option<NodeId>,
+}
+
+impl Stored {
+    /// Starts a new incarnation of the node.
+    pub(crate) fn start(&self, node: NodeId, pool: &Pool, storage: &Storage, seam: &Seam) {
+        pool.incarnations().start(
+            seam.entropy.next_u64(),
+            storage.log_sequence.load(Ordering::Acquire),
+            &self.peers,
+        );
+        if self.old_copy == Some(node) {
+            pool.incarnations().set_rejection(node, Some(Rejection::RolledBack));
+        }
+    }
+}
+
+/// Reads the file. Without it the node relies on what it sees from now on. Blocks.
+pub(crate) fn load(dir: &Path) -> Stored {
+    let stored = std::fs::read(dir.join(PEERS)).ok();
+    stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+}
+
+/// Stores the records if they differ from the file.
+pub(crate) async fn save(core: &Core) {
+    let (state, storage) = (core.state(), core.storage.clone());
+    let mut records = core
+        .pool
+        .incarnations()
+        .records(|node| !state.founded() || state.members.contains_key(node));
+    records.retain(|record| record.node != core.node);
+    let old = core.pool.incarnations().rejection() == Some(Rejection::RolledBack);
+    let records = Stored { peers: records, old_copy: old.then_some(core.node) };
+    if records == Stored::default() {
+        return;
+    }
+    let saved = blocking(move || {
+        let Some(dir) = storage.directory().filter(|dir| load(dir) != records) else {
+            return Ok(());
+        };
+        storage.check_in_place()?;
+        let bytes = serde_json::to_vec(&records).map_err(std::io::Error::from)?;
+        Ok(replace_file(&dir.join(PEERS), &bytes)?)
+    });
+    if let Err(error) = saved.await {
+        tracing::debug!(%error, "peer records were not saved");
+    }
+}
+
+/// Gives all reachable members the chance to reject this process before it serves or votes.
+pub(crate) async fn introduce(core: &Core) -> Option<Rejection> {
+    let (state, deadline) = (core.state(), Instant::now() + STALE_LINK);
+    loop {
+        let others = state.members.values().filter(|member| member.node != core.node);
+        let dropped =
+            futures::future::join_all(others.map(|member| drops_link(core, member))).await;
+        let rejection = core.pool.incarnations().rejection();
+        let undecided =
+            rejection.map_or(dropped.contains(&true), |why| why != Rejection::RolledBack);
+        if !undecided || Instant::now() >= deadline {
+            return rejection.filter(|why| *why != Rejection::Opening);
+        }
+        tokio::time::sleep(PERIOD / 10).await;
+    }
+}
+
+/// Pings a member; whether it closed the link instead of answering. A peer that dialed rejects this process that way.
+async fn drops_link(core: &Core, member: &Member) -> bool {
+    if core.pool.address(member.node).is_none() {
+        core.pool.set_address(member.node, &member.address);
+    }
+    let peer = core.pool.node(member.node);
+    let linked = peer.connected();
+    let answer =
+        peer.call(rpc::message::Ping::default().into(), core.config.timers.for_network(DIAL)).await;
+    // Any answer, even a refusal to serve, shows that the peer has kept the link.
+    if peer.connected() && !answer.is_err_and(|error| error.kind() == Kind::Timeout) {
+        core.pool.incarnations().set_rejection(member.node, None);
+    }
+    linked && !peer.connected()
+}
+
+/// Saves the records regularly, and stops the node if a member rejects it later. Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let saving = async {
+        loop {
+            tokio::time::sleep(SAVE).await;
+            save(&core).await;
+        }
+    };
+    let watching = async {
+        // Counted in periods, so that a pause of this process does not count.
+        let mut rejected = Duration::ZERO;
+        loop {
+            tokio::time::sleep(PERIOD).await;
+            match core.pool.incarnations().rejection() {
+                None | Some(Rejection::Opening) => rejected = Duration::ZERO,
+                // Longer than a starting duplicate waits, so that it is the one to stop.
+                Some(Rejection::Duplicate) if rejected < 2 * STALE_LINK => rejected += PERIOD,
+                Some(Rejection::RolledBack) => {
+                    break format!(
+                        "{}; restart the node to rebuild it",
+                        Rejection::RolledBack.error()
+                    );
+                }
+                Some(rejection) => break rejection.error().to_string(),
+            }
+        }
+    };
+    tokio::select! {
+        () = saving => {}
+        reason = watching => drop(core.departed.send_replace(Some(Departure::Damaged(reason)))),
+    }
+    save(&core).await;
+}
+
+/// A member that was started on an old copy of its data directory.
+pub(crate) struct OldCopy {
+    node: NodeId,
+    cluster: ClusterId,
+    address: String,
+    peers: Vec<String>,
+}
+
+impl OldCopy {
+    /// # Errors
+    /// `InvalidArgument` for a duplicate; `Corruption` for a copy at another address, which is not meant to replace the member.
+    pub(crate) fn of(core: &Core, rejection: Rejection) -> Result<OldCopy> {
+        let state = core.state();
+        if rejection == Rejection::Duplicate {
+            return Err(rejection.error().into_kind(Kind::InvalidArgument).with("node", core.node));
+        }
+        if let Some(member) =
+            state.members.get(&core.node).filter(|member| member.address != core.address)
+        {
+            let remedy =
+                "start it at the member's address to rebuild it, or use an empty directory";
+            return Err(Error::new(Kind::Corruption, format!("{}; {remedy}", rejection.error()))
+                .with("member_address", &member.address));
+        }
+        let others = state.members.keys().filter(|node| **node != core.node);
+        let peers = others.filter_map(|node| core.pool.address(*node)).collect();
+        Ok(OldCopy { node: core.node, cluster: core.cluster, address: core.address.clone(), peers })
+    }
+
+    /// Joins under a new id in the member's place, then sets the old files aside. The cluster accepts that only if every
+    /// group has a quorum without the member; until then nothing changes. Returns the configuration to start with.
+    pub(crate) async fn replace(
+        self,
+        directory: Arc<Directory>,
+        config: NodeConfig,
+        seam: &Seam,
+        deadline: Instant,
+    ) -> Result<NodeConfig> {
+        tracing::warn!(node = %self.node, "{}; rejoining under a new id", Rejection::RolledBack.error());
+        if self.peers.is_empty() {
+            return Err(Rejection::RolledBack.error());
+        }
+        let config =
+            NodeConfig { join: self.peers, bootstrap: false, bootstrap_expect: None, ..config };
+        let identity = Identity::new(seam);
+        let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
+        let pool = Pool::new(client, None, &config.limits, seam.clone());
+        let seeker = Seeker {
+            node: identity.node,
+            address: &self.address,
+            config: &config,
+            pool: &pool,
+            seam,
+        };
+        let joined = seeker.find(deadline).await;
+        pool.close().await;
+        joined.map_err(|error| {
+let message = format!("the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
+                 or accept the loss of later writes by stopping all nodes and deleting their {PEERS}");
+Error::new(error.kind(), message).because(error) })?;
+        blocking(move || {
+            directory.set_aside(self.node)?;
+            identity.save(directory.path())
+        })
+        .await?;
+        tracing::warn!(
+            "the old files are kept as *.old-{}; delete them once the cluster is healthy",
+            self.node
+        );
+        Ok(config)
+    }
+}

@@ -1,0 +1,172 @@
+//! When a node has started, and when it is ready.
+//!
+//! A node is ready once it votes in its share of the under-replicated groups, and as long as every partition serves through
+//! it. The first condition is checked only until it holds: a later repair must not take healthy nodes out of service.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::removal;
+use crate::node::admin::availability::{leaderless, under_replicated, unplaced};
+use crate::node::context::Core;
+use crate::node::rebalance::metadata_voters;
+use crate::node::rebalance::plan::decides;
+use crate::node::service::dispatch::Handlers;
+use crate::node::storage::identity::Place;
+use crate::types::{Error, Kind, Result};
+
+/// How long a node that comes back waits for its partitions to have leaders, before it says that it
+/// is ready all the same: the others may have to be started first.
+const GRACE: Duration = Duration::from_secs(3);
+/// How long start-up waits for a new node's share.
+const SHARE: Duration = Duration::from_secs(10);
+/// How often readiness is checked during start-up, and afterwards.
+const LOOK: Duration = Duration::from_millis(20);
+const PERIOD: Duration = Duration::from_millis(500);
+
+/// Keeps the node's health service up to date.
+pub(crate) struct Readiness {
+    core: Arc<Core>,
+    handlers: Arc<Handlers>,
+    /// The members to wait for, on a node that has just created its cluster with `bootstrap_expect`.
+    expected: Option<u16>,
+    /// Whether the node has received its share.
+    joined: bool,
+    /// When every partition last served.
+    served: Option<Instant>,
+}
+
+impl Readiness {
+    pub(crate) fn new(core: Arc<Core>, handlers: Arc<Handlers>, founder: bool) -> Readiness {
+        Readiness {
+            expected: core.config.bootstrap_expect.filter(|_| founder),
+            core,
+            handlers,
+            joined: false,
+            served: None,
+        }
+    }
+
+    /// Waits a limited time for a new node to become ready. Without a deadline it checks once.
+    ///
+    /// # Errors
+    /// Why the node has stopped meanwhile.
+    pub(crate) async fn wait(&mut self, deadline: Option<Instant>) -> Result<()> {
+        let deadline = deadline.map(|deadline| deadline.min(Instant::now() + SHARE));
+        while !self.update().await?
+            && let Some(deadline) = deadline
+        {
+            if self.core.departed.borrow().is_some() {
+                return Err(removal::refusal(&self.core));
+            }
+            let paused = self.core.state().tuning.paused
+                && under_replicated(&self.core.state()).next().is_some();
+            if paused || Instant::now() >= deadline {
+                tracing::warn!(
+                    paused,
+                    "the node has started but is not ready; run `distkv health --wait` before stopping any node"
+                );
+                break;
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        Ok(())
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) async fn run(mut self) {
+        while self.update().await.is_ok() {
+            tokio::time::sleep(PERIOD).await;
+        }
+    }
+
+    async fn update(&mut self) -> Result<bool> {
+        let core = &self.core;
+        if !self.joined {
+            if !self.has_share().await? {
+                return Ok(false);
+            }
+            self.joined = true;
+        }
+        let unusable = leaderless(core);
+        if unusable.is_empty() {
+            self.served = Some(Instant::now());
+        }
+        // An ordinary election must not make every node unready.
+        let (state, routable) = (core.state(), core.routable());
+        let ready = unusable.iter().all(|partition| decides(&state, *partition, &routable))
+            && self
+                .served
+                .is_some_and(|at| at.elapsed() < 3 * core.config.timers.election_max + PERIOD);
+        self.handlers.set_ready(ready);
+        Ok(ready)
+    }
+
+    async fn has_share(&self) -> Result<bool> {
+        let (core, state) = (&self.core, self.core.state());
+        let metadata = core.metadata.group();
+        let chosen = metadata_voters::choose(&state, &metadata.voters().voters);
+        let concerned = self.expected.is_some() || chosen.contains(&metadata.tag().replica);
+        let votes = |id| core.host.replica(id).is_some_and(|replica| replica.group().votes());
+        let placed = state
+            .table
+            .iter()
+            .all(|(id, placed)| placed.replica_on(core.node).is_none() || votes(id));
+        let arriving = under_replicated(&state)
+            .any(|id| state.moves.get(&id).is_some_and(|step| step.leads_to(core.node)));
+        let complete = self.expected.is_none_or(|nodes| {
+            state.members.len() >= nodes.into() && under_replicated(&state).next().is_none()
+        });
+        Ok(complete
+            && placed
+            && !arriving
+            && (!concerned || metadata.settled(&chosen))
+            && unplaced(state, core.node).await? == 0)
+    }
+}
+
+/// Waits until the node can serve.
+pub(crate) async fn started(
+    core: &Core,
+    place: &Place,
+    resumed: bool,
+    deadline: Instant,
+) -> Result<()> {
+    let grace = Instant::now() + GRACE;
+    loop {
+        let state = core.state();
+        if core.departed.borrow().is_some() {
+            return Err(removal::refusal(core));
+        }
+        if state.founded() {
+            core.config.founding.agrees_with(core.config.data_dir.is_some(), &state.config)?;
+        }
+        let member = state.founded() && state.members.contains_key(&core.node);
+        let settled = state.table.iter().filter(|(partition, placed)| {
+            // One on its way may take long, and others serve until it is here. A damaged one is none to
+            // wait for either.
+            let placed = placed.replica_on(core.node).map(|replica| replica.id);
+            placed.is_some()
+                && placed == state.hosted(*partition, core.node)
+                && placed != core.host.damage().of(*partition)
+        });
+        let replicas: Option<Vec<_>> =
+            settled.map(|(partition, _)| core.host.replica(partition)).collect();
+        if let Some(replicas) = replicas.filter(|_| member) {
+            let led = core.metadata.group().has_working_leader()
+                && replicas.iter().all(|replica| replica.group().has_working_leader());
+            if led || (resumed && Instant::now() >= grace) {
+                return Ok(());
+            }
+        }
+        if Instant::now() >= deadline {
+            return Err(Error::new(Kind::Unavailable, "the node did not come up in time")
+                .with("member", member)
+                .with("cluster", place.cluster)
+                .with("start_timeout_ms", core.config.start_timeout.as_millis()));
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}

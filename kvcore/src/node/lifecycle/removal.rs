@@ -1,0 +1,57 @@
+//! The end of a node's part in its cluster, once it is a member no longer, or what it has on disk is damaged as a
+//! whole.
+
+use std::sync::Arc;
+
+use crate::node::context::{Core, Departure};
+use crate::node::service::dispatch::Handlers;
+use crate::types::{Error, Kind};
+
+/// Waits until the node has left, or was removed: its map says so, or another member does, for one that was
+/// away meanwhile gets no newer map. Then nothing of it serves any more; that nothing votes either is seen to
+/// by [`upkeep`](crate::node::replicas::reconciler), which would start it again otherwise.
+pub(crate) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
+    let mut told = core.departed.subscribe();
+    let mut watch = core.metadata.watch();
+    let departure = loop {
+        if let Some(departure) = told.borrow_and_update().clone() {
+            break departure;
+        }
+        if watch.borrow_and_update().removed.contains(&core.node) {
+            core.departed.send_replace(Some(Departure::Removed));
+            continue;
+        }
+        tokio::select! {
+            // Both end with the node.
+            _ = watch.changed() => {}
+            _ = told.changed() => {}
+        }
+    };
+    handlers.close();
+    match departure {
+        Departure::Removed => {
+            tracing::info!(node = %core.node, "the node is no longer a member of the cluster");
+        }
+        Departure::Damaged(what) => {
+            handlers.set_failure(&what);
+            tracing::error!(node = %core.node, %what, "the node cannot go on with what is on its disk");
+            // As long as there are links the others take it for alive.
+            core.pool.close().await;
+        }
+    }
+}
+
+/// Why a node that is a member no longer cannot be started.
+pub(crate) fn refusal(core: &Core) -> Error {
+    if let Some(Err(failure)) = core.departed.borrow().as_ref().map(Departure::outcome) {
+        return failure;
+    }
+    let error = Error::new(
+        Kind::InvalidArgument,
+        "the node was removed from the cluster; with an empty data directory it is a new one",
+    );
+    match core.storage.directory() {
+        Some(dir) => error.with("data_dir", dir.display()),
+        None => error,
+    }
+}

@@ -1,0 +1,489 @@
+//! The life of a node, from its first file to its last.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::bootstrap::{Seeker, found};
+use super::incarnation::{self, OldCopy};
+use super::readiness::Readiness;
+use super::{readiness, removal};
+use crate::metadata::{Metadata, MetadataOptions};
+use crate::node::context::{Core, Departure};
+use crate::node::health::{check_quorum, disk_monitor, failover, liveness, report};
+use crate::node::host::Host;
+use crate::node::rebalance::{catch_up, executor, scheduler};
+use crate::node::replicas::{log_compaction, quiescence, reconciler};
+use crate::node::service::dispatch::Handlers;
+use crate::node::service::gateway::Front;
+use crate::node::storage::Storage;
+use crate::node::storage::corruption::Damage;
+use crate::node::storage::directory::Directory;
+use crate::node::storage::identity::{Identity, Place};
+use crate::node::storage::space;
+use crate::raft::blocking;
+use crate::rpc::{self, Caller, Handler, Peer, Pool};
+use crate::types::config::NodeConfig;
+use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result, Seam};
+use crate::wal::Tag;
+
+/// How long a stopping node waits for what still uses its state.
+const RELEASE: Duration = Duration::from_secs(5);
+/// How often a stopping node looks whether its state is still in use.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// A running node. Must be stopped on the runtime it was started on; dropping it without that ends
+/// its tasks but does not wait for them.
+pub struct Node {
+    pub(in crate::node) core: Arc<Core>,
+    handlers: Door,
+    listen: SocketAddr,
+    tasks: JoinSet<()>,
+    // Held to the end: whoever opens the directory next must find everything written, and free.
+    directory: Option<Arc<Directory>>,
+}
+
+/// What is there before the node is: taken down again if it does not come to be.
+struct Ground {
+    directory: Option<Arc<Directory>>,
+    identity: Identity,
+    /// Whether the identity was found rather than made.
+    known: bool,
+    listen: SocketAddr,
+    address: String,
+    pool: Pool,
+    handlers: Door,
+    config: NodeConfig,
+    seam: Seam,
+}
+
+/// Bytes of requests that are let in at once, however little memory there is: one of the largest must fit.
+const LEAST_IN_FLIGHT: usize = 24 * 1024 * 1024;
+
+/// The way in, which closes when it is dropped. Links hold the handlers, these hold the node, and the
+/// node holds the links: a node that is given up half-way would otherwise keep itself, with its files,
+/// for ever.
+struct Door(Arc<Handlers>);
+
+impl Drop for Door {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+impl Node {
+    /// Starts a node; returns when it is a member of a cluster and can serve.
+    ///
+    /// # Errors
+    /// `InvalidArgument`, `WrongCluster`, `Unavailable`, `Corruption`, `StorageFull`, `Unsupported`,
+    /// `Internal`. Nothing is left running then.
+    pub async fn start(mut config: NodeConfig, seam: Seam) -> Result<Node> {
+        config.validate()?;
+        let deadline = Instant::now() + config.start_timeout;
+        loop {
+            let ground = Ground::lay(config.clone(), seam.clone()).await?;
+            let (pool, handlers, directory) =
+                (ground.pool.clone(), ground.handlers.0.clone(), ground.directory.clone());
+            let mut old_copy = None;
+            let error = match ground.build(deadline, &mut old_copy).await {
+                Ok(node) => return Ok(node),
+                Err(error) => error,
+            };
+            handlers.close();
+            pool.close().await;
+            let Some((old_copy, directory)) = old_copy.zip(directory) else { return Err(error) };
+            config = old_copy.replace(directory, config, &seam, deadline).await?;
+        }
+    }
+
+    /// Starts answering requests, and starts the tasks.
+    async fn serve(&mut self, place: &Place, keeper: space::Keeper) -> Result<()> {
+        let (core, tasks) = (&self.core, &mut self.tasks);
+        core.pool.incarnations().report(core.storage.log_sequence.clone());
+        self.handlers.0.open(core.clone());
+        if let Some(founding) = &place.founding {
+            found(core, founding.clone(), place.level).await?;
+        }
+        tasks.spawn(reconciler::run(core.clone()));
+        tasks.spawn(disk_monitor::run(core.clone(), keeper));
+        tasks.spawn(log_compaction::run(core.clone()));
+        tasks.spawn(liveness::run(core.clone()));
+        tasks.spawn(executor::run(core.clone()));
+        tasks.spawn(scheduler::run(core.clone()));
+        tasks.spawn(failover::run(core.clone()));
+        tasks.spawn(quiescence::run(core.clone()));
+        tasks.spawn(check_quorum::run(core.clone()));
+        tasks.spawn(catch_up::run(core.clone()));
+        tasks.spawn(report::run(core.clone()));
+        tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()));
+        tasks.spawn(incarnation::run(core.clone()));
+        Ok(())
+    }
+
+    /// The node's id.
+    pub fn id(&self) -> NodeId {
+        self.core.node
+    }
+
+    /// Its cluster.
+    pub fn cluster(&self) -> ClusterId {
+        self.core.cluster
+    }
+
+    /// Where it listens.
+    pub fn listen_address(&self) -> SocketAddr {
+        self.listen
+    }
+
+    /// What others dial.
+    pub fn address(&self) -> &str {
+        &self.core.address
+    }
+
+    /// How many partitions its cluster has.
+    pub fn partitions(&self) -> u16 {
+        self.core.state().config.partitions
+    }
+
+    /// The node as its own peer, for clients in this process.
+    pub fn peer(&self) -> Peer {
+        let caller = Caller {
+            node: Some(self.core.node),
+            address: Some(self.core.address.clone()),
+            cluster: Some(self.core.cluster),
+            bulk: false,
+        };
+        Peer::local(self.handlers.0.clone(), Arc::new(caller))
+    }
+
+    /// Tells when the node serves no longer although nobody has closed it, and why.
+    pub fn departed(&self) -> watch::Receiver<Option<Departure>> {
+        self.core.departed.subscribe()
+    }
+
+    /// Stops the node: hands over what it leads, ends its tasks, puts everything on disk, and lets go of
+    /// the directory.
+    ///
+    /// # Errors
+    /// What the disk says; `Internal` if something does not let go of the state in time. The node is
+    /// stopped all the same.
+    pub async fn stop(self) -> Result<()> {
+        let Node { core, handlers, mut tasks, directory, .. } = self;
+        // First of all, so that nobody gives back what is handed over.
+        core.stopping.store(true, Ordering::Release);
+        handlers.0.set_ready(false);
+        tasks.shutdown().await;
+        executor::hand_over_all(&core).await;
+        handlers.0.close();
+        // The links before the replicas, so that nothing is asked of a replica that is stopping.
+        core.pool.close().await;
+        if core.storage.log_is_full() {
+            // Nobody waits for room any more: they would not stop before there is some.
+            core.storage.end_log();
+        }
+        core.host.stop().await;
+        core.metadata.stop().await;
+        incarnation::save(&core).await;
+        let storage = core.storage.clone();
+        drop(core);
+        let closed = close(storage.clone()).await;
+        let released = release(storage).await;
+        drop(directory);
+        closed.and(released)
+    }
+}
+
+impl Ground {
+    /// Takes hold of the directory and the port.
+    async fn lay(mut config: NodeConfig, seam: Seam) -> Result<Ground> {
+        // What is under way is memory as well.
+        let share = usize::try_from(config.storage.memory_limit / 4).unwrap_or(usize::MAX);
+        config.limits.inflight_bytes = config.limits.inflight_bytes.min(share.max(LEAST_IN_FLIGHT));
+        let directory = config.data_dir.as_deref().map(Directory::lock).transpose()?.map(Arc::new);
+        let identity = match &directory {
+            Some(directory) => Identity::load(directory.path())?,
+            None => None,
+        };
+        let known = identity.is_some();
+        let identity = identity.unwrap_or_else(|| Identity::new(&seam));
+        let listen = config.listen_address()?;
+        let unusable = |error: std::io::Error| {
+            Error::new(Kind::InvalidArgument, "the address cannot be listened on")
+                .with("listen", &config.listen)
+                .because(error)
+        };
+        let listener = TcpListener::bind(listen).await.map_err(unusable)?;
+        let bound = listener.local_addr().map_err(unusable)?;
+        let address = config.advertise.clone().unwrap_or_else(|| bound.to_string());
+        let handlers = Arc::new(Handlers::new(config.limits.inflight_bytes));
+        let who = rpc::Identity {
+            node: Some(identity.node),
+            cluster: identity.place.as_ref().map(|place| place.cluster),
+            address: address.clone(),
+        };
+        let handler: Arc<dyn Handler> = handlers.clone();
+        let pool = Pool::new(who, Some(handler), &config.limits, seam.clone());
+        if directory.is_some() {
+            pool.incarnations().await_log();
+        }
+        let front =
+            Front::new(handlers.clone(), config.limits.clone(), seam.clone(), handlers.serves());
+        if let Err(error) = pool.serve(listener, Some(Arc::new(front))) {
+            pool.close().await;
+            return Err(error);
+        }
+        let handlers = Door(handlers);
+        Ok(Ground {
+            directory,
+            identity,
+            known,
+            listen: bound,
+            address,
+            pool,
+            handlers,
+            config,
+            seam,
+        })
+    }
+
+    /// Sets `old_copy` if it fails because peers have seen a later state of the directory.
+    async fn build(mut self, deadline: Instant, old_copy: &mut Option<OldCopy>) -> Result<Node> {
+        let resumed = self.identity.place.is_some();
+        let (place, storage) = match self.identity.place.clone() {
+            Some(place) => {
+                self.seeker().check(place.cluster).await?;
+                let directory = self.directory.as_deref();
+                directory.map_or(Ok(()), Storage::check)?;
+                (place, self.open().await?)
+            }
+            None => self.settle(deadline).await?,
+        };
+        let storage = Arc::new(storage);
+        let built = self.run(&place, storage.clone()).await;
+        let (core, keeper) = match built {
+            Ok(built) => built,
+            Err(error) => return Err(abandon(storage, error).await),
+        };
+        // The node has it now. To stop a node that does not come up would wait for whoever holds it besides.
+        drop(storage);
+        let mut node = Node {
+            core,
+            handlers: self.handlers,
+            listen: self.listen,
+            tasks: JoinSet::new(),
+            directory: self.directory,
+        };
+        let started = async {
+            if let Some(rejection) = incarnation::introduce(&node.core).await {
+                *old_copy = Some(OldCopy::of(&node.core, rejection)?);
+                return Err(rejection.error());
+            }
+            node.serve(&place, keeper).await?;
+            readiness::started(&node.core, &place, resumed, deadline).await?;
+            let mut readiness = Readiness::new(
+                node.core.clone(),
+                node.handlers.0.clone(),
+                !resumed && place.founding.is_some(),
+            );
+            readiness.wait(if resumed { None } else { Some(deadline) }).await?;
+            node.tasks.spawn(readiness.run());
+            Ok(())
+        };
+        if let Err(error) = started.await {
+            // The reason for stopping says more than what stopping might add.
+            drop(node.stop().await);
+            return Err(error);
+        }
+        Ok(node)
+    }
+
+    fn seeker(&self) -> Seeker<'_> {
+        Seeker {
+            node: self.identity.node,
+            address: &self.address,
+            config: &self.config,
+            pool: &self.pool,
+            seam: &self.seam,
+        }
+    }
+
+    /// Opens the storage. Reading the log back may take seconds, so it has a thread of its own.
+    async fn open(&self) -> Result<Storage> {
+        let directory = self.directory.clone();
+        let (config, seed) = (self.config.storage.clone(), self.seam.entropy.next_u64());
+        let (storage, peers, _directory) = blocking(move || {
+            let path = directory.as_deref().map(Directory::path);
+            if let Some(path) = path {
+                space::make_room(path, &config)?;
+            }
+            let storage = Storage::open(path, &config, seed)?;
+            let peers = path.map(incarnation::load);
+            // If nobody waits any more, the storage is closed before the directory is free.
+            Ok((storage, peers, directory))
+        })
+        .await?;
+        if let Some(peers) = peers {
+            peers.start(self.identity.node, &self.pool, &storage, &self.seam);
+        }
+        Ok(storage)
+    }
+
+    /// Finds a place in a cluster; it is on disk before anything is built on it.
+    async fn settle(&mut self, deadline: Instant) -> Result<(Place, Storage)> {
+        self.check_intent()?;
+        // The storage before the place: a node that cannot keep anything must not become a member, and
+        // a directory that has a place but no storage has lost it.
+        let storage = self.open().await?;
+        match self.take_place(&storage, deadline).await {
+            Ok(place) => Ok((place, storage)),
+            Err(error) => Err(abandon(Arc::new(storage), error).await),
+        }
+    }
+
+    /// A directory that was used to look for a cluster is not used to found one: the node's id may have
+    /// been let in although the answer was lost.
+    fn check_intent(&self) -> Result<()> {
+        let config = &self.config;
+        match &self.directory {
+            Some(directory)
+                if self.known
+                    && config.join.is_empty()
+                    && !config.bootstrap
+                    && config.bootstrap_expect.is_none() =>
+            {
+                Err(Error::new(
+                    Kind::InvalidArgument,
+                    "the data directory was used to join a cluster; give it addresses to join, or \
+                     remove it to found one",
+                )
+                .with("data_dir", directory.path().display()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn take_place(&mut self, storage: &Storage, deadline: Instant) -> Result<Place> {
+        if !self.known && !storage.is_empty()? {
+            return Err(Error::new(
+                Kind::Corruption,
+                "the data directory has lost its identity; remove all of it to join as a new node",
+            ));
+        }
+        // The id goes to disk before it is told to anybody: a join whose answer is lost is asked for
+        // again under the same id.
+        if let Some(directory) = self.directory.as_ref().filter(|_| !self.config.join.is_empty()) {
+            self.identity.save(directory.path())?;
+        }
+        let place = self.seeker().find(deadline).await?;
+        self.identity.place = Some(place.clone());
+        if let Some(directory) = &self.directory {
+            self.identity.save(directory.path())?;
+        }
+        self.pool.set_cluster(place.cluster);
+        Ok(place)
+    }
+
+    async fn metadata(&self, place: &Place, storage: &Storage) -> Result<Metadata> {
+        let tag = Tag { group: GroupId::Metadata, replica: place.metadata };
+        Metadata::start(MetadataOptions {
+            replica: place.metadata,
+            log: storage.log(tag)?,
+            engine: storage.engine(),
+            pool: self.pool.clone(),
+            staging: storage.staging(),
+            timers: self.config.timers.clone(),
+        })
+        .await
+    }
+
+    /// Starts the metadata replica.
+    async fn run(
+        &self,
+        place: &Place,
+        storage: Arc<Storage>,
+    ) -> Result<(Arc<Core>, space::Keeper)> {
+        let node = self.identity.node;
+        let damage = Arc::new(Damage::load(storage.directory())?);
+        // What is held back is given back before anything needs it.
+        let (keeper, space) = space::Keeper::new(&storage)?;
+        let metadata = match self.metadata(place, &storage).await {
+            // What was opened failed at once, as when merging comes upon a damaged file.
+            Err(error) if storage.failure().is_some() => {
+                tracing::error!(%error, "the disk failed: opening what is on it anew");
+                mend(&storage, &damage).await?;
+                self.metadata(place, &storage).await?
+            }
+            started => started?,
+        };
+        let host = Host::new(
+            node,
+            self.config.clone(),
+            self.pool.clone(),
+            storage.clone(),
+            self.seam.clone(),
+            damage,
+        );
+        let core = Arc::new(Core {
+            node,
+            cluster: place.cluster,
+            address: self.address.clone(),
+            config: self.config.clone(),
+            pool: self.pool.clone(),
+            storage,
+            space,
+            vitals: Mutex::default(),
+            sizes: Mutex::default(),
+            stopping: AtomicBool::new(false),
+            departed: watch::Sender::new(None),
+            metadata,
+            host,
+        });
+        Ok((core, keeper))
+    }
+}
+
+/// Opens anew what has failed, before anything runs on it.
+async fn mend(storage: &Arc<Storage>, damage: &Arc<Damage>) -> Result<()> {
+    let (storage, damage) = (storage.clone(), damage.clone());
+    let mended = tokio::task::spawn_blocking(move || {
+        storage.reopen(|group, replica, error| damage.salvaged(group, replica, error))
+    });
+    mended.await.map_err(|error| Error::internal("opening was interrupted").because(error))?
+}
+
+async fn close(storage: Arc<Storage>) -> Result<()> {
+    let closed = tokio::task::spawn_blocking(move || storage.close()).await;
+    closed.map_err(|error| Error::internal("closing was interrupted").because(error))?
+}
+
+/// Waits until requests and replicas that are ending have let go of the state, and closes it.
+async fn release(storage: Arc<Storage>) -> Result<()> {
+    let engine = storage.engine();
+    drop(storage);
+    let deadline = Instant::now() + RELEASE;
+    while Arc::strong_count(&engine) > 1 {
+        if Instant::now() >= deadline {
+            return Err(Error::internal("the state is still in use")
+                .with("holders", Arc::strong_count(&engine) - 1)
+                .with("waited_ms", RELEASE.as_millis()));
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    let dropped = tokio::task::spawn_blocking(move || drop(engine)).await;
+    dropped.map_err(|error| Error::internal("closing was interrupted").because(error))
+}
+
+/// Closes what was opened for a node that does not come to be; the reason for that stays the error.
+async fn abandon(storage: Arc<Storage>, error: Error) -> Error {
+    if let Err(second) = close(storage).await {
+        tracing::warn!(error = %second, "storage did not close cleanly");
+    }
+    error
+}

@@ -1,0 +1,94 @@
+//! Abandons moves whose new replica does not catch up. Such a move would block all other moves of its partition.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::metadata::Change;
+use crate::node::context::Core;
+use crate::node::storage::space::Level;
+use crate::types::ReplicaId;
+
+const PERIOD: Duration = Duration::from_secs(1);
+/// A move may make no progress for the dead node timeout, within these bounds.
+const SHORTEST: Duration = Duration::from_secs(10);
+const LONGEST: Duration = Duration::from_secs(60);
+/// It may take this many times as long while a snapshot is in flight: installing one shows no progress.
+const INSTALLING: u32 = 10;
+
+/// The best that a new replica has reached. A snapshot that starts over is no progress.
+#[derive(Default)]
+struct Progress {
+    least_lag: Option<u64>,
+    most_sent: u64,
+    stalled: Duration,
+}
+
+impl Progress {
+    fn sample(&mut self, lag: Option<u64>, sent: u64) {
+        let least_lag = self.least_lag.into_iter().chain(lag).min();
+        self.stalled += if sent > 0 { PERIOD / INSTALLING } else { PERIOD };
+        if least_lag != self.least_lag || sent > self.most_sent {
+            *self = Progress {
+                least_lag,
+                most_sent: self.most_sent.max(sent),
+                stalled: Duration::ZERO,
+            };
+        }
+    }
+}
+
+/// Watches the moves of the partitions that are led here. Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut watched = BTreeMap::<ReplicaId, Progress>::new();
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let (state, mut before) = (core.state(), std::mem::take(&mut watched));
+        let limit = state.tuning.dead_node_timeout().clamp(SHORTEST, LONGEST);
+        for (&partition, &step) in state.moves.iter().filter(|(_, step)| !step.lost) {
+            let (Some(target), Some(replica)) = (step.add, core.host.replica(partition)) else {
+                continue;
+            };
+            let group = replica.group();
+            if !group.leads() || group.follows_closely(target.id) {
+                continue;
+            }
+            let mut progress = before.remove(&target.id).unwrap_or_default();
+            let staging = core.storage.staging();
+            let sent = staging.sent(group.tag().group);
+            // Waiting for this node, or behind other snapshots that the target receives, is not the target's fault.
+            let incoming = state.moves.values().filter(|other| other.leads_to(target.node)).count();
+            let limit = if incoming > 1 { limit * INSTALLING } else { limit };
+            if sent > 0 || (!staging.is_busy() && core.space.level() == Level::Plenty) {
+                progress.sample(group.lag_of(target.id), sent);
+            }
+            if progress.stalled >= limit
+                && core.decide(&Change::AbortMove { partition, step }, PERIOD).await.is_ok()
+            {
+                tracing::warn!(%partition, node = %target.node, "abandoned a move whose target does not catch up; check that node's disk and network");
+            }
+            watched.insert(target.id, progress);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_best_is_progress() {
+        let mut progress = Progress::default();
+        for (lag, sent, stalled_ms) in [
+            (None, 0, 1000),
+            (None, 9, 0),
+            (None, 5, 100),
+            (Some(900), 0, 0),
+            (Some(990), 0, 1000),
+            (Some(950), 0, 2000),
+        ] {
+            progress.sample(lag, sent);
+            assert_eq!(progress.stalled.as_millis(), stalled_ms);
+        }
+    }
+}

@@ -1,0 +1,455 @@
+//! Carries out the moves of the partitions that are led here, and hands leadership to where the map
+//! prefers it, or away from a node whose disk is full.
+//!
+//! A move never makes a group smaller than it was: the new replica listens until it has nearly all of
+//! the log, then one joint change lets it in and the old one out. A leader that is to go hands over
+//! first. What has been done is read from the group itself each time, so a move that was broken off
+//! anywhere is simply gone on with, by whoever leads the partition then.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::metadata::{Change, Move, State};
+use crate::node::context::Core;
+use crate::node::storage::space::Level;
+use crate::partition::Replica;
+use crate::placement;
+use crate::raft::Voters;
+use crate::rpc::message::{self, reply};
+use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
+
+/// How often the mover looks when nothing changes.
+const PERIOD: Duration = Duration::from_millis(100);
+/// How long one step of a move may take before it is looked at anew.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// How often a step looks for what it waits for.
+const STEP: Duration = Duration::from_millis(20);
+/// How long one decision may take.
+const DECIDE: Duration = Duration::from_secs(5);
+/// How long a leader is left alone after it was asked to hand over.
+const REST: Duration = Duration::from_secs(3);
+/// How long a stopping node waits for others to take over what it leads.
+const HANDOVER: Duration = Duration::from_secs(1);
+/// How long a node may take to say that it can lead something.
+const READY: Duration = Duration::from_millis(300);
+/// Leaderships handed over in one go.
+const HANDOVERS: usize = 8;
+/// How long a group's membership may differ from the map with no move under way, before it is put
+/// right. The map here may be older than the change.
+const SETTLE: Duration = Duration::from_secs(3);
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut watch = core.metadata.watch();
+    let mut moving = JoinSet::new();
+    let mut busy = BTreeSet::new();
+    let mut resting = BTreeMap::new();
+    let mut odd = BTreeMap::new();
+    let mut asked = None;
+    loop {
+        while let Some(ended) = moving.try_join_next() {
+            match ended {
+                Ok(partition) => drop(busy.remove(&partition)),
+                // A task that panicked does not say which partition it was; all may be tried again.
+                Err(_) => busy.clear(),
+            }
+        }
+        let state = core.state();
+        let led: Vec<_> = core.host.replicas().into_iter().filter(|r| r.group().leads()).collect();
+        for replica in &led {
+            let partition = replica.partition();
+            let step = state.moves.get(&partition).copied();
+            let Some(step) = step.or_else(|| repair(&core, replica, &mut odd)) else { continue };
+            if busy.insert(partition) {
+                moving.spawn(carry_out(core.clone(), replica.clone(), step));
+            }
+        }
+        if core.space.level() > Level::Plenty {
+            hand_away(&core, &led, &mut resting).await;
+            hand_away_map(&core, &mut asked).await;
+        } else {
+            hand_over_preferred(&core, &led, &mut resting).await;
+        }
+        drop(tokio::time::timeout(PERIOD, watch.changed()).await);
+    }
+}
+
+/// A step that moves nothing but makes the group's membership what the map says, if that is overdue.
+fn repair(
+    core: &Core,
+    replica: &Replica,
+    odd: &mut BTreeMap<PartitionId, Instant>,
+) -> Option<Move> {
+    let (partition, now) = (replica.partition(), replica.group().voters());
+    let destined = core.state().destined(partition);
+    let placed: BTreeSet<ReplicaId> = destined.iter().map(|replica| replica.id).collect();
+    if now.voters == placed && now.learners.is_empty() && !now.joint {
+        odd.remove(&partition);
+        return None;
+    }
+    let since = *odd.entry(partition).or_insert_with(Instant::now);
+    (since.elapsed() > SETTLE).then_some(Move { add: None, remove: None, lost: false })
+}
+
+async fn carry_out(core: Arc<Core>, replica: Arc<Replica>, step: Move) -> PartitionId {
+    let partition = replica.partition();
+    let done = tokio::time::timeout(PATIENCE, advance(&core, &replica, step)).await;
+    match done {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%partition, %error, "move waits"),
+        Err(_) => tracing::info!(%partition, "move takes long"),
+    }
+    partition
+}
+
+/// Goes on with a move, as far as it goes now.
+async fn advance(core: &Core, replica: &Arc<Replica>, step: Move) -> Result<()> {
+    let (partition, group) = (replica.partition(), replica.group());
+    let term = group.leads_in().ok_or_else(|| lost(replica))?;
+    release(core, replica, term).await?;
+    let under_way = Some(step).filter(|step| step.add.is_some() || step.remove.is_some());
+    let destined = core.state().destined(partition);
+    for coming in &destined {
+        let now = group.voters();
+        if now.voters.contains(&coming.id) {
+            continue;
+        }
+        if !now.learners.contains(&coming.id) {
+            group.add_learner(coming.id, coming.node).await?;
+        }
+        let over = || core.state().moves.get(&partition).copied() != under_way;
+        until(replica, || group.follows_closely(coming.id) || over()).await?;
+    }
+    let voting: BTreeSet<ReplicaId> = destined.iter().map(|replica| replica.id).collect();
+    check_majority(replica, &voting)?;
+    let asked = question(&core.state(), partition, under_way, destined, &group.voters());
+    core.decide(&asked, DECIDE).await?;
+
+    let leaving = !voting.contains(&replica.id());
+    let mut voters = voting.clone();
+    if leaving {
+        voters.insert(replica.id());
+    }
+    // To decide took a moment.
+    check_majority(replica, &voting)?;
+    let now = group.voters();
+    if now.voters != voters || now.joint {
+        group.change_voters(&voters, false, term).await?;
+    }
+    until(replica, || group.settled(&voters)).await?;
+    let strangers: BTreeSet<ReplicaId> =
+        group.voters().learners.difference(&voting).copied().collect();
+    if !strangers.is_empty() {
+        group.remove_learners(&strangers).await?;
+    }
+    if leaving {
+        // The next leader finds the move as it is and does the rest.
+        let heir = heirs(core, slice::from_ref(replica)).await.0.remove(&partition);
+        let heir = heir.ok_or_else(|| {
+            Error::new(Kind::Unavailable, "no other replica is ready to lead")
+                .with("partition", partition)
+        })?;
+        group.hand_over(heir).await?;
+        let rest = Instant::now() + REST;
+        while group.leads() && Instant::now() < rest {
+            group.changed(STEP).await;
+        }
+        return Ok(());
+    }
+    match under_way {
+        Some(step) => core.decide(&Change::CommitMove { partition, step }, DECIDE).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+/// What metadata is asked before a group is made to follow the map. That may be older here than what has been agreed on
+/// since, and the group would go back to members that are gone. And once it follows nobody else can tell who votes, so
+/// the move is bound first. Where the group has begun to, the move is bound, and cannot have been released since: then
+/// it is enough that it is still in force, and the map need not be written anew.
+fn question(
+    state: &State,
+    partition: PartitionId,
+    step: Option<Move>,
+    destined: Vec<placement::Replica>,
+    now: &Voters,
+) -> Change {
+    let placed = state.table.assignment(partition).into_iter().flat_map(|p| &p.replicas);
+    let placed: BTreeSet<ReplicaId> = placed.map(|replica| replica.id).collect();
+    let begun = state.bound.contains_key(&partition) && (now.joint || now.voters != placed);
+    match step {
+        Some(step) if !begun => Change::Bind { partition, step, destined },
+        step => Change::Confirm { partition, step, destined },
+    }
+}
+
+/// Whether those who are to vote can be had to agree on it: they are needed for that as soon as the group has begun
+/// to change, and the change could not be taken back.
+fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()> {
+    let (group, partition) = (replica.group(), replica.partition());
+    let now = group.voters();
+    if now.voters == *voting && !now.joint {
+        return Ok(());
+    }
+    if let Some(silent) = voting.difference(&now.voters).find(|id| !group.follows_closely(**id)) {
+        return Err(Error::new(Kind::Unavailable, "the replica that comes does not answer")
+            .with("partition", partition)
+            .with("replica", silent));
+    }
+    if !group.has_majority(voting) {
+        return Err(Error::new(Kind::Unavailable, "too few of the replicas that stay answer")
+            .with("partition", partition));
+    }
+    Ok(())
+}
+
+/// Says so if a leader before this one, or an earlier attempt, had a move bound and its group did not follow: then
+/// it may still be given up. That holds for good once an entry of this term is agreed on: it outlives all that
+/// earlier leaders have written and nobody agreed on, and nobody but this one can write anything in this term.
+async fn release(core: &Core, replica: &Replica, term: u64) -> Result<()> {
+    let (partition, group) = (replica.partition(), replica.group());
+    let state = core.state();
+    let (Some(bound), Some(placed)) =
+        (state.bound.get(&partition).copied(), state.table.assignment(partition))
+    else {
+        return Ok(());
+    };
+    let placed: BTreeSet<ReplicaId> = placed.replicas.iter().map(|replica| replica.id).collect();
+    if !group.settled(&placed) {
+        return Ok(());
+    }
+    let index = group.read_index().await?;
+    group.applied(index, DECIDE).await?;
+    if group.leads_in() == Some(term) && group.settled(&placed) {
+        core.decide(&Change::Release { partition, bound }, DECIDE).await?;
+    }
+    Ok(())
+}
+
+/// Waits for something that the leader here is to see, as long as it leads.
+async fn until(replica: &Replica, seen: impl Fn() -> bool) -> Result<()> {
+    while !seen() {
+        if !replica.group().leads() {
+            return Err(lost(replica));
+        }
+        tokio::time::sleep(STEP).await;
+    }
+    Ok(())
+}
+
+fn lost(replica: &Replica) -> Error {
+    Error::new(Kind::Unavailable, "leadership was lost").with("partition", replica.partition())
+}
+
+/// Who may take over each of these, where anybody may: a voter that stays, has room on its disk and nearly all
+/// of the log, and says itself that it can lead; the preferred one first. And whether some did not say.
+async fn heirs(core: &Core, led: &[Arc<Replica>]) -> (BTreeMap<PartitionId, ReplicaId>, bool) {
+    let (state, roomy) = (core.state(), core.roomy());
+    let mut wanted = Vec::new();
+    for replica in led {
+        let (partition, group) = (replica.partition(), replica.group());
+        let voters = group.voters().voters;
+        let others = state.destined(partition).into_iter().filter(|other| {
+            roomy.contains(&other.node)
+                && voters.contains(&other.id)
+                && group.follows_closely(other.id)
+        });
+        wanted.extend(others.map(|other| (partition, other)));
+    }
+    let Ready { able, silent } = ready(core, wanted.iter().map(|(_, other)| *other)).await;
+    // The preferred ones come last, and win.
+    wanted.retain(|(_, other)| able.contains(&other.id));
+    wanted.sort_by_key(|(partition, other)| {
+        let placed = state.table.assignment(*partition);
+        let preferred = placed.and_then(|placed| placed.preferred);
+        (preferred == Some(other.node), Reverse(other.id))
+    });
+    (wanted.into_iter().map(|(partition, other)| (partition, other.id)).collect(), silent)
+}
+
+/// What others say of what they could lead.
+struct Ready {
+    able: BTreeSet<ReplicaId>,
+    /// Whether some did not say in time.
+    silent: bool,
+}
+
+/// Those of the replicas that can lead, as their nodes say now: what is known of them may be of before they were
+/// restarted, or of before they began to end. A leader that hands over to one that cannot take it would take no
+/// writes until somebody is elected.
+async fn ready(core: &Core, wanted: impl Iterator<Item = placement::Replica>) -> Ready {
+    let mut by_node = BTreeMap::<NodeId, Vec<u64>>::new();
+    for heir in wanted {
+        by_node.entry(heir.node).or_default().push(heir.id.0);
+    }
+    let asked = by_node.into_iter().map(|(node, heirs)| {
+        let ping = message::Ping { heirs, ..message::Ping::default() };
+        core.pool.node(node).call(ping.into(), core.config.timers.for_network(READY))
+    });
+    let answers = futures::future::join_all(asked).await;
+    let late = |answer: &Result<reply::Body>| {
+        answer.as_ref().is_err_and(|error| error.kind() == Kind::Timeout)
+    };
+    let silent = answers.iter().any(late);
+    let pongs = answers.into_iter().filter_map(|answer| match answer {
+        Ok(reply::Body::Pong(pong)) => Some(pong.ready),
+        _ => None,
+    });
+    Ready { able: pongs.flatten().map(ReplicaId).collect(), silent }
+}
+
+/// Hands over everything that somebody with room can lead.
+async fn hand_away(
+    core: &Core,
+    led: &[Arc<Replica>],
+    resting: &mut BTreeMap<PartitionId, Instant>,
+) {
+    resting.retain(|_, since| since.elapsed() < REST);
+    let led: Vec<_> =
+        led.iter().filter(|replica| !resting.contains_key(&replica.partition())).cloned().collect();
+    let (heirs, _) = heirs(core, &led).await;
+    for replica in &led {
+        let partition = replica.partition();
+        let Some(heir) = heirs.get(&partition) else { continue };
+        resting.insert(partition, Instant::now());
+        if let Err(error) = replica.group().hand_over(*heir).await {
+            tracing::debug!(%partition, %error, "leadership was not handed over");
+        }
+    }
+}
+
+/// Hands over metadata, if it is led here: where its changes cannot be written out none would be decided soon.
+async fn hand_away_map(core: &Core, asked: &mut Option<Instant>) {
+    let group = core.metadata.group();
+    if !group.leads() || asked.is_some_and(|since| since.elapsed() < REST) {
+        return;
+    }
+    let Some(heir) = heir_of_map(core).await else { return };
+    *asked = Some(Instant::now());
+    if let Err(error) = group.hand_over(heir).await {
+        tracing::debug!(%error, "leadership of metadata was not handed over");
+    }
+}
+
+/// Hands over some of the leaderships that the map prefers elsewhere.
+async fn hand_over_preferred(
+    core: &Core,
+    led: &[Arc<Replica>],
+    resting: &mut BTreeMap<PartitionId, Instant>,
+) {
+    let (state, roomy) = (core.state(), core.roomy());
+    resting.retain(|_, since| since.elapsed() < REST);
+    let mut wanted = Vec::new();
+    for replica in led {
+        let (partition, group) = (replica.partition(), replica.group());
+        if state.moves.contains_key(&partition) || resting.contains_key(&partition) {
+            continue;
+        }
+        let heir = state.table.assignment(partition).and_then(|assignment| {
+            let node = assignment.preferred.filter(|node| *node != core.node)?;
+            assignment.replica_on(node)
+        });
+        let Some(heir) = heir else { continue };
+        let follows = roomy.contains(&heir.node)
+            && group.voters().voters.contains(&heir.id)
+            && group.follows_closely(heir.id);
+        if follows && wanted.len() < HANDOVERS {
+            wanted.push((replica, heir));
+        }
+    }
+    if wanted.is_empty() {
+        return;
+    }
+    let Ready { able, .. } = ready(core, wanted.iter().map(|(_, heir)| *heir)).await;
+    for (replica, heir) in wanted {
+        let partition = replica.partition();
+        // One that is not ready is asked again later, too.
+        resting.insert(partition, Instant::now());
+        if !able.contains(&heir.id) {
+            continue;
+        }
+        if let Err(error) = replica.group().hand_over(heir.id).await {
+            tracing::debug!(%partition, %error, "leadership was not handed over");
+        }
+    }
+}
+
+/// Asks others to lead what is led here, metadata too, and waits a moment for them to do so.
+pub(crate) async fn hand_over_all(core: &Core) {
+    let deadline = Instant::now() + core.config.timers.for_network(HANDOVER);
+    let metadata = core.metadata.group();
+    let mut map = false;
+    loop {
+        let led: Vec<_> =
+            core.host.replicas().into_iter().filter(|replica| replica.group().leads()).collect();
+        let (heirs, silent) = heirs(core, &led).await;
+        let handed = led.iter().filter_map(|replica| {
+            Some((replica.group().clone(), *heirs.get(&replica.partition())?))
+        });
+        let of_map = if metadata.leads() { heir_of_map(core).await } else { None };
+        map |= of_map.is_some();
+        for (group, heir) in handed.chain(of_map.map(|heir| (metadata.clone(), heir))) {
+            if let Err(error) = group.hand_over(heir).await {
+                tracing::debug!(%error, "leadership was not handed over");
+            }
+        }
+        // Nobody else sees to it that the map is led again before this node is missed.
+        let led_on = !map || metadata.leader().is_some_and(|(_, node)| node != core.node);
+        // Who has not answered may do so the next time.
+        if (heirs.is_empty() && !silent && led_on) || Instant::now() >= deadline {
+            return;
+        }
+        tokio::time::sleep(STEP).await;
+    }
+}
+
+/// Who may take over metadata from this node: a voter with room on its disk and nearly all of the log, who says that
+/// it can.
+async fn heir_of_map(core: &Core) -> Option<ReplicaId> {
+    let (state, roomy, group) = (core.state(), core.roomy(), core.metadata.group());
+    let voters = group.voters().voters;
+    let others = state.members.values().filter(|member| {
+        roomy.contains(&member.node)
+            && voters.contains(&member.metadata)
+            && group.follows_closely(member.metadata)
+    });
+    let others = others.map(|one| placement::Replica { id: one.metadata, node: one.node });
+    ready(core, others).await.able.first().copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::rebalance::plan::tests::settled;
+
+    #[test]
+    fn a_move_is_bound_unless_its_group_has_begun_to_follow_it() {
+        let mut state = settled(3, 1);
+        let partition = PartitionId(0);
+        let held = state.destined(partition);
+        // Nobody comes: all who are to vote do so before the group has begun, too.
+        let step = Move { add: None, remove: held.first().copied(), lost: false };
+        state.moves.insert(partition, step);
+        let ids = |replicas: &[placement::Replica]| replicas.iter().map(|one| one.id).collect();
+        let all = Voters { voters: ids(&held), ..Voters::default() };
+        let fewer = Voters { voters: ids(&held[1..]), ..Voters::default() };
+        let joint = Voters { joint: true, ..all.clone() };
+        let binds = |state: &State, now: &Voters| {
+            let destined = state.destined(partition);
+            match question(state, partition, Some(step), destined, now) {
+                Change::Bind { .. } => true,
+                Change::Confirm { step: Some(asked), .. } if asked == step => false,
+                other => panic!("{other:?}"),
+            }
+        };
+        assert!(binds(&state, &all));
+        state.bound.insert(partition, state.epoch());
+        assert!(binds(&state, &all), "the map here may not say yet that it was released");
+        assert!(!binds(&state, &fewer) && !binds(&state, &joint));
+    }
+}

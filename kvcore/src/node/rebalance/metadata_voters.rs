@@ -1,0 +1,73 @@
+//! Who votes on metadata: up to five of the members. Every other one listens, so that it has the map, and can
+//! take the place of a voter that dies or leaves.
+
+use std::collections::BTreeSet;
+
+use crate::metadata::{Member, State};
+use crate::node::context::Core;
+use crate::types::{ReplicaId, Result};
+
+/// How many are to vote of so many that live and so many that are dead and vote still. All of up to three, five
+/// from five on. The dead are not counted, and keep no place from the living; but beside two a third keeps its vote:
+/// two alone can do no more without it, and would be stopped by the next death although it is back.
+fn count(living: usize, dead: usize) -> usize {
+    match living {
+        2 => living + dead.min(1),
+        0 | 1 | 3 => living,
+        4 => 3,
+        _ => 5,
+    }
+}
+
+/// The metadata replicas that should vote: of the members that stay those that do and then the oldest others, and the
+/// dead only if there are too few.
+pub(crate) fn choose(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
+    let votes = |member: &Member| voting.contains(&member.metadata);
+    let staying = state.members.values().filter(|member| !member.leaving);
+    // One that is dead and has never voted can not begin to.
+    let mut members: Vec<&Member> =
+        staying.filter(|member| !member.dead || votes(member)).collect();
+    let dead = members.iter().filter(|member| member.dead).count();
+    let count = count(members.len() - dead, dead);
+    members.sort_by_key(|member| (member.dead, !votes(member), member.metadata));
+    members.into_iter().take(count).map(|member| member.metadata).collect()
+}
+
+/// Takes one step towards a metadata group of the right members, where that is led.
+pub(crate) async fn tend(core: &Core) -> Result<()> {
+    let state = core.state();
+    let group = core.metadata.group();
+    let Some(term) = group.leads_in() else { return Ok(()) };
+    let now = group.voters();
+    for member in state.members.values() {
+        if !now.voters.contains(&member.metadata) && !now.learners.contains(&member.metadata) {
+            return group.add_learner(member.metadata, member.node).await;
+        }
+    }
+    let mut voters = choose(&state, &now.voters);
+    let arrived = voters.difference(&now.voters).all(|id| group.follows_closely(*id));
+    // As soon as it is asked for, the change needs a majority of those who are to vote: without one nothing would be
+    // decided any more, not even that others are to vote instead.
+    if (now.joint || voters != now.voters) && arrived && group.has_majority(&voters) {
+        if !voters.contains(&group.tag().replica) {
+            // Another one does the rest: a leader that changed its own part away could not finish.
+            let mut heirs = voters.intersection(&now.voters);
+            if let Some(heir) = heirs.find(|heir| group.follows_closely(**heir)) {
+                return group.hand_over(*heir).await;
+            }
+            voters.insert(group.tag().replica);
+        }
+        // Who votes no longer goes on listening, for as long as it is a member.
+        return group.change_voters(&voters, true, term).await;
+    }
+    let members: BTreeSet<ReplicaId> = state.members.values().map(|m| m.metadata).collect();
+    let strangers: BTreeSet<ReplicaId> = now.learners.difference(&members).copied().collect();
+    if !strangers.is_empty() {
+        return group.remove_learners(&strangers).await;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[path = "metadata_voters_test.rs"]
+mod tests;

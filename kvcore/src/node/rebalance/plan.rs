@@ -1,0 +1,153 @@
+//! What the ring makes of a map: the placement to strive for, and the steps to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::metadata::State;
+use crate::placement::{Replica, Step, Target, Weighted, plan, target};
+use crate::types::{Error, NodeId, PartitionId, Result};
+
+/// A target, and the way to it.
+pub(crate) struct Proposal {
+    /// The nodes that hold each partition, with the moves that have begun counted as done.
+    pub(crate) current: Vec<Vec<NodeId>>,
+    /// Where they should be.
+    pub(crate) goal: Target,
+    /// What is to be done, the most urgent first.
+    pub(crate) steps: Vec<Step>,
+}
+
+impl Proposal {
+    /// What should be with the members there are.
+    pub(crate) fn of(state: &State) -> Proposal {
+        Proposal::with(state, &state.weighted(), state.replication_factor())
+    }
+
+    /// What should be if these were the members that are to hold replicas. A group of `copies` or fewer is
+    /// not made smaller: what a dead node holds is replaced, or kept.
+    pub(crate) fn with(state: &State, members: &[Weighted], copies: usize) -> Proposal {
+        let partitions = state.table.iter().map(|(partition, _)| partition);
+        let nodes = |partition: PartitionId| {
+            state.destined(partition).iter().map(|replica| replica.node).collect()
+        };
+        let current: Vec<Vec<NodeId>> = partitions.map(nodes).collect();
+        let preferred: Vec<Option<NodeId>> =
+            state.table.iter().map(|(_, assignment)| assignment.preferred).collect();
+        let config = &state.config;
+        let goal = target(&current, &preferred, members, config.replication_factor, config.vnodes);
+        let mut held: BTreeMap<PartitionId, usize> =
+            (0..=u16::MAX).map(PartitionId).zip(current.iter().map(Vec::len)).collect();
+        let mut steps = plan(&current, &goal);
+        steps.retain(|step| {
+            let Some(held) = held.get_mut(&step.partition) else { return false };
+            match (step.add, step.remove) {
+                (None, Some(_)) if *held <= copies => return false,
+                (None, Some(_)) => *held -= 1,
+                (Some(_), None) => *held += 1,
+                _ => {}
+            }
+            true
+        });
+        Proposal { current, goal, steps }
+    }
+
+    /// The nodes that would hold each partition once all steps are done.
+    pub(crate) fn after(&self) -> Vec<Vec<NodeId>> {
+        let mut after = self.current.clone();
+        for step in &self.steps {
+            if let Some(nodes) = after.get_mut(usize::from(step.partition.0)) {
+                nodes.retain(|node| Some(*node) != step.remove);
+                nodes.extend(step.add);
+            }
+        }
+        after
+    }
+
+    /// How many replicas each node would hold then.
+    pub(crate) fn then(&self) -> BTreeMap<NodeId, usize> {
+        count(&self.after())
+    }
+
+    /// How many replicas each node holds.
+    pub(crate) fn now(&self) -> BTreeMap<NodeId, usize> {
+        count(&self.current)
+    }
+}
+
+fn count(held: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
+    let mut counts = BTreeMap::new();
+    for node in held.iter().flatten() {
+        *counts.entry(*node).or_default() += 1;
+    }
+    counts
+}
+
+/// [`Proposal::of`] on a thread of its own: with many nodes and partitions it takes a while.
+pub(crate) async fn propose(state: Arc<State>) -> Result<Proposal> {
+    let proposed = tokio::task::spawn_blocking(move || Proposal::of(&state)).await;
+    proposed.map_err(|error| Error::internal("the proposal was interrupted").because(error))
+}
+
+/// Whether a majority of a partition's replicas can be reached: without one its group decides nothing, and
+/// no move of it can arrive.
+pub(crate) fn decides(state: &State, partition: PartitionId, reachable: &BTreeSet<NodeId>) -> bool {
+    let electorates = state.electorates(partition);
+    electorates
+        .iter()
+        .all(|replicas| running(state, partition, replicas, reachable) * 2 > replicas.len())
+}
+
+/// Whether a majority of the nodes that a partition is to be on can be reached. If not, its group must not begin to
+/// follow: it would be stuck between two memberships.
+pub(crate) fn arrives(
+    state: &State,
+    partition: PartitionId,
+    step: Option<&Step>,
+    reachable: &BTreeSet<NodeId>,
+) -> bool {
+    let mut nodes: Vec<NodeId> =
+        state.destined(partition).iter().map(|replica| replica.node).collect();
+    if let Some(step) = step {
+        nodes.retain(|node| Some(*node) != step.remove);
+        nodes.extend(step.add);
+    }
+    nodes.iter().filter(|node| reachable.contains(node)).count() * 2 > nodes.len()
+}
+
+/// How many of these replicas of a partition can be reached. One that is damaged, and is being replaced, is
+/// there no longer.
+pub(crate) fn running(
+    state: &State,
+    partition: PartitionId,
+    replicas: &[Replica],
+    reachable: &BTreeSet<NodeId>,
+) -> usize {
+    let runs = |replica: &&Replica| {
+        reachable.contains(&replica.node)
+            && state.hosted(partition, replica.node) == Some(replica.id)
+    };
+    replicas.iter().filter(runs).count()
+}
+
+/// The members that are to count as dead from now on, and whether any were spared because too many went
+/// silent at once. `silent` are those that have been for longer than the timeout or are still within it.
+pub(crate) fn deaths(
+    state: &State,
+    silent: &BTreeSet<NodeId>,
+    overdue: &BTreeSet<NodeId>,
+) -> (Vec<NodeId>, bool) {
+    let alive = state.members.values().filter(|member| !member.dead);
+    let alive: BTreeSet<NodeId> = alive.map(|member| member.node).collect();
+    let dying: Vec<NodeId> = overdue.intersection(&alive).copied().collect();
+    if dying.is_empty() {
+        return (dying, false);
+    }
+    match state.tuning.believes(silent.intersection(&alive).count(), alive.len()) {
+        true => (dying, false),
+        false => (Vec::new(), true),
+    }
+}
+
+#[cfg(test)]
+#[path = "plan_test.rs"]
+pub(crate) mod tests;

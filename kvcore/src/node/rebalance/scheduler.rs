@@ -1,0 +1,281 @@
+//! Where the metadata group is led: what should be, and the next few steps towards it.
+//!
+//! The ring proposes a target from the members and the placement in force; the difference becomes
+//! moves, a bounded few at a time; each is decided here and carried out where its partition is led.
+//! The metadata group's own membership is kept in step with the members as well, members that have been
+//! silent for too long are taken for dead, and those that leave are removed once they hold nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::capacity::Berths;
+use super::metadata_voters;
+use super::plan::{Proposal, arrives, deaths, decides, propose};
+use crate::metadata::{Change, State};
+use crate::node::context::Core;
+use crate::node::health::report;
+use crate::node::health::report::sizes;
+use crate::types::{Epoch, NodeId, PartitionId, Result};
+
+/// How often the rebalancer looks when nothing changes.
+const PERIOD: Duration = Duration::from_millis(500);
+/// How long one decision may take.
+const DECIDE: Duration = Duration::from_secs(5);
+/// How long the node that a move leads to may be gone, or full, before the move is given up.
+const ABORT: Duration = Duration::from_secs(10);
+/// How long a node gets no new replica after a move to it was abandoned.
+const BACKOFF: Duration = Duration::from_secs(30);
+/// How long it is remembered how large the partitions are.
+const SIZES: Duration = Duration::from_secs(5);
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut watch = core.metadata.watch();
+    let mut rebalancer = Rebalancer::default();
+    loop {
+        if core.metadata.group().leads() {
+            rebalancer.look(&core).await;
+        } else {
+            // Whoever leads next begins anew: what was seen here before may be long ago by then.
+            rebalancer = Rebalancer::default();
+        }
+        drop(tokio::time::timeout(PERIOD, watch.changed()).await);
+    }
+}
+
+/// What the leader of the metadata group remembers from one look to the next.
+#[derive(Default)]
+struct Rebalancer {
+    /// The epoch at which nothing was left to do.
+    balanced: Option<Epoch>,
+    /// Since when members have been out of reach.
+    silent: BTreeMap<NodeId, Instant>,
+    /// Since when the disks of members have been full.
+    full: BTreeMap<NodeId, Instant>,
+    /// Whether it was told that too many went silent at once.
+    spared: bool,
+    sizes: Option<(Instant, BTreeMap<PartitionId, u64>)>,
+    /// The targets of the moves in flight at the last look.
+    targets: BTreeMap<PartitionId, NodeId>,
+    /// When a move to a node that is up and has space was last abandoned.
+    abandoned: BTreeMap<NodeId, Instant>,
+}
+
+impl Rebalancer {
+    async fn look(&mut self, core: &Core) {
+        let (state, serving, rooms) = (core.state(), core.serving(), rooms(core));
+        let members = || state.members.keys().copied();
+        note(
+            &mut self.silent,
+            members()
+                .filter(|node| !serving.contains(node) && !core.pool.node(*node).is_relayed())
+                .collect(),
+        );
+        note(&mut self.full, members().filter(|node| rooms.get(node) == Some(&FULL)).collect());
+        if let Err(error) = metadata_voters::tend(core).await {
+            tracing::debug!(%error, "metadata membership waits");
+        }
+        if let Err(error) = self.mark(core).await {
+            tracing::debug!(%error, "a member cannot be marked");
+        }
+        if let Err(error) = self.abort_hopeless(core).await {
+            tracing::debug!(%error, "a move cannot be given up");
+        }
+        if let Err(error) = remove_drained(core).await {
+            tracing::debug!(%error, "a member that has left cannot be removed");
+        }
+        if let Err(error) = self.balance(core).await {
+            tracing::debug!(%error, "rebalancing waits");
+        }
+    }
+
+    /// Takes members for dead that have been silent for too long, and for alive that are back.
+    async fn mark(&mut self, core: &Core) -> Result<()> {
+        let (state, serving) = (core.state(), core.serving());
+        for member in state.members.values() {
+            if member.dead && serving.contains(&member.node) {
+                core.decide(&Change::Mark { node: member.node, dead: false }, DECIDE).await?;
+                tracing::info!(node = %member.node, "a node that counted as dead is back");
+            }
+        }
+        let timeout = state.tuning.dead_node_timeout();
+        let overdue = self.silent.iter().filter(|(_, since)| since.elapsed() >= timeout);
+        let overdue: BTreeSet<NodeId> = overdue.map(|(node, _)| *node).collect();
+        let silent: BTreeSet<NodeId> = self.silent.keys().copied().collect();
+        let (dying, spared) = deaths(&state, &silent, &overdue);
+        if spared && !std::mem::replace(&mut self.spared, spared) {
+            tracing::warn!(
+                silent = silent.len(),
+                members = state.members.len(),
+                "too many nodes went silent at once: nothing is rebuilt until max_dead_fraction says so",
+            );
+        }
+        self.spared = spared;
+        for node in dying {
+            core.decide(&Change::Mark { node, dead: true }, DECIDE).await?;
+            tracing::warn!(%node, "the node counts as dead: others take over what it holds");
+        }
+        Ok(())
+    }
+
+    /// Gives up the moves to nodes that have been gone or full for long, or are gone for ever, and those that would
+    /// leave a partition with too few others: something else may be possible. Those that are bound are their groups'
+    /// affair.
+    async fn abort_hopeless(&mut self, core: &Core) -> Result<()> {
+        let state = core.state();
+        let long = |since: &Instant| since.elapsed() > ABORT;
+        let there = |node: &NodeId| !self.silent.get(node).is_some_and(long);
+        let there: BTreeSet<NodeId> = state.members.keys().copied().filter(there).collect();
+        for (&partition, &step) in &state.moves {
+            if step.lost || state.bound.contains_key(&partition) {
+                continue;
+            }
+            let hopeless = step.add.is_some_and(|coming| {
+                !there.contains(&coming.node) || self.full.get(&coming.node).is_some_and(long)
+            });
+            // Where there is no majority now either, nothing else is possible.
+            let stuck =
+                decides(&state, partition, &there) && !arrives(&state, partition, None, &there);
+            if hopeless || stuck {
+                self.targets.remove(&partition);
+                core.decide(&Change::AbortMove { partition, step }, DECIDE).await?;
+                tracing::warn!(%partition, ?step, "gave up a move: the nodes for it are gone or full");
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides the next moves and preferences.
+    async fn balance(&mut self, core: &Core) -> Result<()> {
+        let state = core.state();
+        if !state.founded() || self.balanced == Some(state.epoch()) {
+            return Ok(());
+        }
+        self.note_abandoned(&state);
+        let proposal = propose(state.clone()).await?;
+        let mut waiting = !state.moves.is_empty();
+        if !proposal.steps.is_empty() {
+            waiting = true;
+            if !state.tuning.paused {
+                self.begin(core, &state, &proposal).await?;
+            }
+        }
+        for ((partition, assignment), goal) in state.table.iter().zip(&proposal.goal.partitions) {
+            let Some(node) = goal.preferred else { continue };
+            let held = assignment.replica_on(node).is_some();
+            let moving = state.moves.contains_key(&partition);
+            if held && assignment.preferred != Some(node) && !moving {
+                core.decide(&Change::Prefer { partition, node }, DECIDE).await?;
+                waiting = true;
+            }
+        }
+        self.balanced = (!waiting).then(|| state.epoch());
+        Ok(())
+    }
+
+    fn note_abandoned(&mut self, state: &State) {
+        let targets =
+            state.moves.iter().filter_map(|(partition, step)| Some((*partition, step.add?.node)));
+        for (partition, node) in std::mem::replace(&mut self.targets, targets.collect()) {
+            if state.hosted(partition, node).is_none()
+                && !self.silent.contains_key(&node)
+                && !self.full.contains_key(&node)
+            {
+                self.abandoned.insert(node, Instant::now());
+            }
+        }
+    }
+
+    async fn begin(&mut self, core: &Core, state: &State, proposal: &Proposal) -> Result<()> {
+        let reachable = core.reachable();
+        let sizes = self.sizes(core).await;
+        // Like a full node, so that a missing replica goes elsewhere.
+        self.abandoned.retain(|_, since| since.elapsed() < BACKOFF);
+        let mut rooms = rooms(core);
+        rooms.extend(self.abandoned.keys().map(|node| (*node, FULL)));
+        let mut berths = Berths::new(state, &reachable, &rooms, sizes);
+        let mut begun: BTreeSet<PartitionId> = state.moves.keys().copied().collect();
+        for step in &proposal.steps {
+            let partition = step.partition;
+            let blocked = begun.contains(&partition)
+                || !decides(state, partition, &reachable)
+                || !arrives(state, partition, Some(step), &reachable);
+            if blocked {
+                continue;
+            }
+            let add = berths.assign(state, step);
+            if add.is_none() && step.add.is_some() {
+                // Nor does anybody leave the partition before the one comes who is to replace him.
+                begun.insert(partition);
+                continue;
+            }
+            let assignment = state.table.assignment(partition);
+            let leaving = step.remove.and_then(|node| assignment?.replica_on(node));
+            let remove = leaving.map(|replica| replica.id);
+            core.decide(&Change::BeginMove { partition, add, remove }, DECIDE).await?;
+            begun.insert(partition);
+        }
+        Ok(())
+    }
+
+    /// How large each partition is, as of not long ago, as far as anybody knows.
+    async fn sizes(&mut self, core: &Core) -> BTreeMap<PartitionId, u64> {
+        let all = usize::from(core.state().config.partitions);
+        match &self.sizes {
+            Some((when, known))
+                if when.elapsed() < if known.len() < all { PERIOD } else { SIZES } =>
+            {
+                known.clone()
+            }
+            _ => {
+                let told = sizes(core).await;
+                let known: BTreeMap<_, _> =
+                    told.into_iter().map(|(partition, size)| (partition, size.bytes)).collect();
+                self.sizes = Some((Instant::now(), known.clone()));
+                known
+            }
+        }
+    }
+}
+
+/// The room on a disk that is full.
+const FULL: Option<u64> = Some(0);
+
+/// The room on the disks of the members that can be reached.
+fn rooms(core: &Core) -> BTreeMap<NodeId, Option<u64>> {
+    let reachable = core.reachable();
+    let mut vitals = core.vitals.lock().clone();
+    vitals.insert(core.node, report::own(core));
+    let known = vitals.into_iter().filter(|(node, _)| reachable.contains(node));
+    known.map(|(node, vitals)| (node, if vitals.full { FULL } else { vitals.room })).collect()
+}
+
+/// Remembers since when something is so of nodes, for those of which it is so now.
+fn note(since: &mut BTreeMap<NodeId, Instant>, now: BTreeSet<NodeId>) {
+    since.retain(|node, _| now.contains(node));
+    for node in now {
+        since.entry(node).or_insert_with(Instant::now);
+    }
+}
+
+/// Removes members that are on their way out and hold nothing any more.
+async fn remove_drained(core: &Core) -> Result<()> {
+    let state = core.state();
+    let now = core.metadata.group().voters();
+    for member in state.members.values().filter(|member| member.leaving) {
+        let partitions = state.table.iter().map(|(partition, _)| partition);
+        let holds = partitions.into_iter().any(|partition| {
+            state.hosted(partition, member.node).is_some()
+                || state.destined(partition).iter().any(|replica| replica.node == member.node)
+        });
+        let votes = now.joint || now.voters.contains(&member.metadata);
+        if !holds && !votes {
+            core.decide(&Change::Remove { node: member.node }, DECIDE).await?;
+            tracing::info!(node = %member.node, "a node has left");
+        }
+    }
+    Ok(())
+}

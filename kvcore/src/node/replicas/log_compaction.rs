@@ -1,0 +1,137 @@
+//! Keeps the logs of all replicas within the node's budget.
+//!
+//! A log may forget what its replica's state has on disk. That happens by itself, as the engine writes
+//! out its tables; if it does not happen for up to half of the budget, the engine is told to, for a new start has to read
+//! all that again. The longest logs are trimmed first, each down to its share. Most of the budget is for replicas that are
+//! behind: beyond an eighth of it only what some replica still lacks is kept. One that follows more slowly than its log
+//! grows is waited for until the budget is exceeded by a quarter; then it gets a snapshot. When the disk is full, next to
+//! nothing is kept. Entries that the disk does not give back are forgotten as soon as the state has them, since no segment
+//! behind them can be freed; and so are those that no replica is sent any more, since who lacks them gets no snapshot
+//! before.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::node::context::Core;
+use crate::node::storage::space::Level;
+use crate::raft::{Group, Weight};
+use crate::types::NodeId;
+
+/// How often it is looked at what the logs take.
+const PERIOD: Duration = Duration::from_millis(250);
+/// Between two times that it is looked for what all replicas have. There may be none for long, if the state writes
+/// nothing out.
+const LOOK: Duration = Duration::from_secs(1);
+/// Between two times that the engine is told to write out its tables.
+const FLUSH: Duration = Duration::from_secs(2);
+/// What an entry takes in memory, whatever it weighs on disk: many small ones are a burden as well.
+const ENTRY: u64 = 256;
+/// The part of the budget up to which logs keep what all replicas have. The less it is, the sooner are the log's
+/// files written to again, which is faster than new ones.
+const COMMON: u64 = 8;
+/// The engine is told to write out its tables after that part of the budget. With some nodes it is up to half of that less:
+/// what has come to all replicas at the same pace is not to be written out by all at once.
+const UNWRITTEN: u64 = 2;
+/// So many nodes have parts of their own.
+const PARTS: u64 = 64;
+/// A log of that many bytes is left alone when the disk is full: there is little to win.
+const LITTLE: u64 = 64 * 1024;
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let durable = core.storage.directory().is_some();
+    let budget = core.storage.config().log_entries(durable);
+    let (mut flushed, mut looked) = (Instant::now(), Instant::now());
+    // The least that the logs have held since all that they hold was written out: what has come since is
+    // all that writing out again could be good for.
+    let mut written = 0;
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let full = core.space.level() > Level::Plenty;
+        let budget = if full { LITTLE } else { budget };
+        let held = burden(core.storage.log_weight());
+        written = written.min(held);
+        let needless = core.groups_that(Group::has_needless_entries);
+        if looked.elapsed() >= LOOK {
+            // For the others as well, whose logs may be longer.
+            core.groups().iter().for_each(Group::look_for_common);
+            if !full && held > budget / COMMON {
+                trim(&core, budget / COMMON / 2, What::Common).await;
+            }
+            looked = Instant::now();
+        }
+        for group in &needless {
+            shorten(&core, group, u64::MAX, What::Any).await;
+        }
+        if burden(core.storage.log_weight()) > budget {
+            trim(&core, budget / 2, What::Any).await;
+        }
+        let held = burden(core.storage.log_weight());
+        if !full && held > budget + budget / 4 {
+            for group in core.groups() {
+                group.outrun(group.weight().bytes / 2);
+            }
+        }
+        let due = held > written + unwritten(budget, core.node);
+        if (due || !needless.is_empty()) && flushed.elapsed() >= FLUSH {
+            let engine = core.storage.engine();
+            match tokio::task::spawn_blocking(move || engine.flush()).await {
+                Ok(Ok(())) => written = held,
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "the state cannot be written out, so logs are not trimmed");
+                }
+                // Only the end of the node ends it.
+                Err(_) => return,
+            }
+            flushed = Instant::now();
+        }
+    }
+}
+
+/// How much may come to the logs before the engine is told to write out its tables.
+fn unwritten(budget: u64, node: NodeId) -> u64 {
+    let most = budget / UNWRITTEN;
+    most - most / 2 / PARTS * (node.0 % PARTS)
+}
+
+fn burden(weight: Weight) -> u64 {
+    weight.bytes.saturating_add(weight.entries.saturating_mul(ENTRY))
+}
+
+/// What a log is to forget.
+#[derive(Clone, Copy)]
+enum What {
+    /// What all replicas of its group have.
+    Common,
+    Any,
+}
+
+/// Trims the logs so that those of all groups together keep that much, each as much as any other.
+async fn trim(core: &Core, keep: u64, what: What) {
+    let mut groups = core.groups();
+    let share = keep / groups.len() as u64;
+    groups.retain(|group| burden(group.weight()) > share);
+    groups.sort_by_key(|group| std::cmp::Reverse(burden(group.weight())));
+    for group in groups {
+        let weight = group.weight();
+        // Entries are dropped by their bytes; small ones weigh more than those.
+        let part = u128::from(share) * u128::from(weight.bytes) / u128::from(burden(weight).max(1));
+        let keep = u64::try_from(part).unwrap_or(u64::MAX);
+        shorten(core, &group, keep, what).await;
+    }
+}
+
+async fn shorten(core: &Core, group: &Group, keep: u64, what: What) {
+    let trimmed = match what {
+        What::Common => group.trim_common(keep).await,
+        What::Any => group.trim(keep).await,
+    };
+    if let Err(error) = trimmed {
+        tracing::debug!(group = %group.tag().group, %error, "a log cannot be trimmed");
+    }
+    if group.damage().is_some() {
+        core.host.raise_alarm();
+    }
+}

@@ -1,0 +1,111 @@
+//! Lets those groups be quiet in which nothing happens.
+//!
+//! Their leaders need not say so, nor need anybody's clock tick for them: the node does it for all groups that it leads
+//! at once. Twice in the time for which followers keep their votes it asks the nodes of the others whether they agree
+//! that there is nothing to do. While all do, the group is quiet; what that means for it, and how it ends, stands in
+//! `raft::quiescence`. Whatever goes wrong (a node that does not answer, one that lacks something, one that
+//! does not know the question) has the leader go on as before.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::node::context::Core;
+use crate::raft::Idle;
+use crate::rpc::convert;
+use crate::rpc::message::{self, reply};
+use crate::types::{GroupId, NodeId};
+
+/// How long nothing must have happened in a group before it may be quiet.
+const CALM: Duration = Duration::from_secs(3);
+
+/// The groups led here in which nothing happens, and since when.
+type Calm = BTreeMap<GroupId, (Idle, Instant)>;
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let period = core.config.timers.election_max / 2;
+    let (mut calm, mut next) = (Calm::new(), Instant::now());
+    loop {
+        if Instant::now() >= next {
+            next = Instant::now() + period;
+            calm = ask(&core, &calm, period).await;
+        }
+        let due = wake_overdue(&core);
+        tokio::time::sleep_until(due.map_or(next, |due| due.min(next))).await;
+    }
+}
+
+/// Asks the other nodes to agree on what is quiet of what is led here.
+async fn ask(core: &Core, before: &Calm, patience: Duration) -> Calm {
+    let (reachable, asked) = (core.reachable(), Instant::now());
+    let (mut calm, mut quiet) = (Calm::new(), Vec::new());
+    let mut questions = BTreeMap::<NodeId, message::Quiesce>::new();
+    for group in core.groups() {
+        let id = group.tag().group;
+        let Some(idle) = group.idle() else { continue };
+        if !idle.others().iter().all(|(_, node)| reachable.contains(node)) {
+            group.wake();
+            continue;
+        }
+        let since = match before.get(&id) {
+            Some((known, since)) if *known == idle => *since,
+            _ => asked,
+        };
+        if since.elapsed() >= CALM {
+            for (other, node) in idle.others() {
+                questions.entry(*node).or_default().groups.push(idle.ask(id, *other));
+            }
+            quiet.push(group);
+        }
+        calm.insert(id, (idle, since));
+    }
+    let answers = questions.into_iter().map(|(node, question)| {
+        let all: Vec<u32> = question.groups.iter().map(|quiet| quiet.group).collect();
+        let answer = core.pool.node(node).call(question.into(), patience);
+        async move {
+            match answer.await {
+                Ok(reply::Body::Quiesced(answer)) => answer.awake,
+                _ => all,
+            }
+        }
+    });
+    let answers = futures::future::join_all(answers).await;
+    let awake: BTreeSet<u32> = answers.into_iter().flatten().collect();
+    for group in quiet {
+        let id = group.tag().group;
+        if awake.contains(&id.number()) {
+            calm.remove(&id);
+            group.wake();
+        } else if let Some((idle, _)) = calm.get(&id) {
+            group.quiesce(idle, asked);
+        }
+    }
+    calm
+}
+
+/// Agrees, or not, for the replicas here.
+pub(crate) fn answer(core: &Core, question: &message::Quiesce) -> message::Quiesced {
+    let agrees = |quiet: &message::QuietGroup| {
+        let group = convert::group_id(quiet.group).ok().and_then(|id| core.group(id));
+        group.is_some_and(|group| group.tag().replica.0 == quiet.to && group.follow_quietly(quiet))
+    };
+    let awake = question.groups.iter().filter(|quiet| !agrees(quiet));
+    message::Quiesced { awake: awake.map(|quiet| quiet.group).collect() }
+}
+
+/// Has the clocks of those go on that have not heard of their leaders for too long. When the next one is due.
+fn wake_overdue(core: &Core) -> Option<Instant> {
+    let mut next = None;
+    for group in core.groups() {
+        let Some(due) = group.waits_until() else { continue };
+        if due <= Instant::now() {
+            group.wake();
+        } else {
+            next = Some(next.map_or(due, |next: Instant| next.min(due)));
+        }
+    }
+    next
+}

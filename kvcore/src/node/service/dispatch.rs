@@ -1,0 +1,393 @@
+//! Whatever arrives over the links, and from the client in this process.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures::TryFutureExt;
+use parking_lot::RwLock;
+use tokio::sync::watch;
+
+use super::kv;
+use crate::metadata::{Change, NewMember};
+use crate::node::admin;
+use crate::node::admin::{checks, upgrade};
+use crate::node::context::Core;
+use crate::node::health::report;
+use crate::node::replicas::quiescence;
+use crate::placement::Assignment;
+use crate::rpc::message::{self, reply, request};
+use crate::rpc::{Answer, Caller, Handler, convert};
+use crate::types::config::{Founding, check_address};
+use crate::types::level;
+use crate::types::{Budget, ClusterId, Error, GroupId, Kind, NodeId, ReplicaId, Result};
+
+/// How long the member whose place is asked for may take to show that it is alive.
+const PING: Duration = Duration::from_secs(1);
+
+/// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
+pub(crate) struct Handlers {
+    core: RwLock<Option<Arc<Core>>>,
+    in_flight: Budget,
+    serves: watch::Sender<bool>,
+    /// Why the node stopped by itself, for its callers.
+    failure: OnceLock<String>,
+}
+
+impl Handlers {
+    /// Handlers of a node that has not started, for requests of so many bytes at once.
+    pub(crate) fn new(inflight_bytes: usize) -> Handlers {
+        let serves = watch::Sender::new(false);
+        Handlers {
+            core: RwLock::default(),
+            in_flight: Budget::new(inflight_bytes),
+            serves,
+            failure: OnceLock::new(),
+        }
+    }
+
+    /// From now on requests go to this node.
+    pub(crate) fn open(&self, core: Arc<Core>) {
+        *self.core.write() = Some(core);
+    }
+
+    /// Sets what health checks are told. A closed node stays unready.
+    pub(crate) fn set_ready(&self, ready: bool) {
+        let core = self.core.read();
+        let ready = ready && core.is_some();
+        self.serves.send_if_modified(|told| std::mem::replace(told, ready) != ready);
+    }
+
+    /// From now on nothing is answered.
+    pub(crate) fn close(&self) {
+        *self.core.write() = None;
+        self.serves.send_replace(false);
+    }
+
+    /// Adds the cause of a failure to later refusals.
+    pub(crate) fn set_failure(&self, cause: &str) {
+        self.failure.get_or_init(|| cause.to_owned());
+    }
+
+    /// Whether the node is ready, now and as it changes.
+    pub(crate) fn serves(&self) -> watch::Receiver<bool> {
+        self.serves.subscribe()
+    }
+
+    fn dispatch(
+        &self,
+        core: Arc<Core>,
+        caller: &Caller,
+        request: request::Body,
+        timeout: Duration,
+    ) -> Result<Answer> {
+        Ok(match request {
+            request::Body::Append(_)
+            | request::Body::AskVote(_)
+            | request::Body::SnapshotChunk(_)
+            | request::Body::SnapshotInstall(_)
+            | request::Body::ReadIndex(_)
+            | request::Body::HandOver(_) => {
+                check_member(core.cluster, &core.state().removed, caller)?;
+                replicate(&core, request)?
+            }
+            request::Body::Execute(execute) => {
+                let room = self.in_flight.take(kv::weight(&execute))?;
+                Box::pin(async move {
+                    let executed = kv::run(&core, execute, room, timeout).await;
+                    executed.map(reply::Body::Executed)
+                })
+            }
+            request::Body::Route(_) => now(reply::Body::Routes(routes(&core))),
+            request::Body::Describe(asked) => Box::pin(async move {
+                admin::describe(&core, asked.ring).await.map(reply::Body::Described)
+            }),
+            request::Body::Plan(asked) => {
+                Box::pin(async move { admin::plan(&core, asked).await.map(reply::Body::Planned) })
+            }
+            request::Body::Manage(asked) => Box::pin(async move {
+                admin::manage(&core, asked, timeout).await.map(reply::Body::Managed)
+            }),
+            request::Body::Check(asked) => Box::pin(async move {
+                let problems = checks::check(&core, asked.without.map(NodeId)).await?;
+                Ok(message::Checked { problems }.into())
+            }),
+            request::Body::Upgrade(asked) => Box::pin(async move {
+                upgrade::run(&core, asked.finalize, timeout).await.map(Into::into)
+            }),
+            request::Body::PrepareLevel(asked) => {
+                check_member(core.cluster, &core.state().removed, caller)?;
+                Box::pin(async move {
+                    upgrade::prepare(&core, level::known(asked.level)?).await?;
+                    Ok(message::LevelPrepared {}.into())
+                })
+            }
+            request::Body::Quiesce(question) => {
+                check_member(core.cluster, &core.state().removed, caller)?;
+                now(reply::Body::Quiesced(quiescence::answer(&core, &question)))
+            }
+            request::Body::Ping(ping) => now(reply::Body::Pong(pong(&core, caller, &ping))),
+            request::Body::Join(join) => {
+                Box::pin(async move { admit(&core, join, timeout).await.map(reply::Body::Joined) })
+            }
+            request::Body::Propose(propose) => {
+                check_member(core.cluster, &core.state().removed, caller)?;
+                Box::pin(async move {
+                    let change = Change::decode(&propose.command)?;
+                    let outcome = core.metadata.decide(&change).await?.encode()?;
+                    Ok(reply::Body::Proposed(message::Proposed { outcome }))
+                })
+            }
+        })
+    }
+}
+
+impl Handler for Handlers {
+    fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
+        let Some(core) = self.core.read().clone() else {
+            let mut error = Error::new(Kind::Unavailable, "the node is not serving");
+            if let Some(cause) = self.failure.get() {
+                error = error.because(Error::new(Kind::Corruption, cause.clone()));
+            }
+            return Box::pin(std::future::ready(Err(error)));
+        };
+        self.dispatch(core, caller, request, timeout)
+            .unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
+    }
+
+    fn relay(
+        &self,
+        caller: &Caller,
+        to: NodeId,
+        request: request::Body,
+        timeout: Duration,
+    ) -> Result<Answer> {
+        let no_route = || Error::new(Kind::Unavailable, "no route to the node").with("node", to);
+        let core = self.core.read().clone().ok_or_else(no_route)?;
+        // The destination takes this node for the caller, so the caller is checked here.
+        check_member(core.cluster, &core.state().removed, caller)
+            .map_err(|error| no_route().because(error))?;
+        let peer = core.pool.node(to);
+        // One relay at most.
+        if !peer.connected() {
+            return Err(no_route());
+        }
+        Ok(Box::pin(peer.call(request, timeout).map_err(kv::ending)))
+    }
+}
+
+fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
+    let own = report::own(core);
+    let reachable = core.reachable();
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    message::Pong {
+        full: own.full,
+        replicas: count(core.host.replicas().len()),
+        leaders: count(own.leaders),
+        bytes: own.bytes,
+        room: own.room,
+        removed: caller.node.is_some_and(|node| core.state().removed.contains(&node)),
+        sizes: if ping.sizes { report::led(core) } else { Vec::new() },
+        ready: report::ready(core, &ping.heirs),
+        supported_level: level::SUPPORTED.into(),
+        relays: true,
+        leaderless: own.leaderless,
+        current: if ping.current { checks::current(core) } else { Vec::new() },
+        unlinked: core
+            .state()
+            .members
+            .keys()
+            .filter(|node| !reachable.contains(node))
+            .map(|node| node.0)
+            .collect(),
+    }
+}
+
+fn now(reply: reply::Body) -> Answer {
+    Box::pin(std::future::ready(Ok(reply)))
+}
+
+/// Checks that a node of this cluster asks, and no client; nor one that was removed, which may not know it
+/// yet. A node that has joined since its link was made named no cluster then.
+fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller) -> Result<()> {
+    let here = caller.cluster.is_none_or(|theirs| theirs == cluster);
+    match caller.node {
+        Some(node) if here && !removed.contains(&node) => Ok(()),
+        _ => Err(Error::new(Kind::PermissionDenied, "only members of the cluster may ask that")),
+    }
+}
+
+/// A message between replicas goes to the replica it names; its successor here never gets it.
+fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
+    let (group, to) = match &request {
+        request::Body::Append(append) => (append.group, append.to),
+        request::Body::AskVote(ask) => (ask.group, ask.to),
+        request::Body::SnapshotChunk(chunk) => (chunk.group, chunk.to),
+        request::Body::SnapshotInstall(install) => (install.group, install.to),
+        request::Body::HandOver(hand_over) => (hand_over.group, hand_over.to),
+        request::Body::ReadIndex(ask) => (ask.group, ask.to),
+        _ => return Err(Error::internal("not a message between replicas")),
+    };
+    let absent = || {
+        Error::new(Kind::Unavailable, "the replica is not on this node")
+            .with("group", group)
+            .with("replica", to)
+    };
+    if core.storage.log_is_full() && !fits(core, &request) {
+        return Err(Error::new(Kind::StorageFull, "the disk of the replica's node is full")
+            .with("group", group));
+    }
+    match convert::group_id(group)? {
+        GroupId::Metadata => {
+            let metadata = core.metadata.group();
+            match metadata.tag().replica == ReplicaId(to) {
+                true => Ok(metadata.take(request)),
+                false => Err(absent()),
+            }
+        }
+        GroupId::Partition(partition) => {
+            let replica = core.host.replica(partition).ok_or_else(absent)?;
+            match (replica.id() == ReplicaId(to), &request) {
+                (true, request::Body::ReadIndex(_)) => Ok(Box::pin(async move {
+                    let index = replica.read_index().await?;
+                    Ok(message::ReadIndexed { index }.into())
+                })),
+                (true, _) => Ok(replica.group().take(request)),
+                (false, _) => Err(absent()),
+            }
+        }
+    }
+}
+
+/// Whether what a message between replicas brings still fits into a log that gets no more segments. What was
+/// under way when it got full does as a rule, and without it no new leader could be confirmed. Nor could
+/// it without its first entry, which is empty.
+fn fits(core: &Core, request: &request::Body) -> bool {
+    match request {
+        request::Body::Append(append) => {
+            let bytes: usize = append.entries.iter().map(|entry| entry.payload.len()).sum();
+            bytes == 0 || bytes as u64 <= core.storage.log_left()
+        }
+        request::Body::SnapshotChunk(_) => false,
+        _ => true,
+    }
+}
+
+fn routes(core: &Core) -> message::Routes {
+    let state = core.state();
+    let leaders = state.table.iter().map(|(partition, assignment)| {
+        let known = match core.host.replica(partition) {
+            Some(replica) => replica.group().leader().map(|(_, node)| node),
+            None => assignment.preferred,
+        };
+        known.map_or(0, |node| node.0)
+    });
+    message::Routes {
+        epoch: state.epoch().0,
+        partitions: u32::from(state.config.partitions),
+        leaders: leaders.collect(),
+        members: members(core),
+        cluster: convert::cluster_bytes(Some(core.cluster)),
+        holders: state.table.iter().map(|(_, assignment)| holders(assignment)).collect(),
+    }
+}
+
+fn holders(assignment: &Assignment) -> message::Holders {
+    message::Holders { nodes: assignment.replicas.iter().map(|replica| replica.node.0).collect() }
+}
+
+fn members(core: &Core) -> Vec<message::Member> {
+    let state = core.state();
+    let member = |member: &crate::metadata::Member| message::Member {
+        node: member.node.0,
+        address: member.address.clone(),
+        zone: member.zone.clone().unwrap_or_default(),
+        weight_milli: member.weight_milli,
+        state: u32::from(member.leaving) + 2 * u32::from(member.dead),
+    };
+    state.members.values().map(member).collect()
+}
+
+/// Lets a node into the cluster.
+async fn admit(core: &Core, join: message::Join, timeout: Duration) -> Result<message::Joined> {
+    let state = core.state();
+    if !state.founded() {
+        return Err(Error::new(Kind::Unavailable, "the cluster is not founded yet"));
+    }
+    let node = convert::node_id(join.node)
+        .ok_or_else(|| Error::new(Kind::InvalidArgument, "a member needs an id"))?;
+    check_address(&join.address)?;
+    if join.supported_level < state.level.into() {
+        return Err(Error::new(
+            Kind::Unsupported,
+            "the node is too old for the cluster's feature level; upgrade it",
+        )
+        .with("feature_level", state.level)
+        .with("supported", join.supported_level));
+    }
+    let out_of_range = |_| Error::new(Kind::InvalidArgument, "setting out of range");
+    let demands = Founding {
+        partitions: join.partitions.map(u16::try_from).transpose().map_err(out_of_range)?,
+        replication_factor: join
+            .replication_factor
+            .map(u8::try_from)
+            .transpose()
+            .map_err(out_of_range)?,
+        vnodes: join.vnodes,
+    };
+    demands.agrees_with(join.durable, &state.config)?;
+    let replaces = predecessor(core, node, &join.address).await?;
+    let member = NewMember {
+        node,
+        address: join.address.clone(),
+        zone: (!join.zone.is_empty()).then(|| join.zone.clone()),
+        weight_milli: join.weight_milli,
+    };
+    let change = match state.level {
+        0 => Change::Join { member, replaces },
+        level => Change::JoinAt { member, replaces, level },
+    };
+    let decision = core.decide(&change, timeout).await?;
+    let crate::metadata::Decision::Joined { metadata } = decision else {
+        return Err(Error::internal("joining was answered with something else"));
+    };
+    tracing::info!(%node, address = join.address, "a node joined");
+    let config = &state.config;
+    Ok(message::Joined {
+        cluster: convert::cluster_bytes(Some(core.cluster)),
+        metadata_replica: metadata.0,
+        level: state.level.into(),
+        members: members(core),
+        settings: Some(message::ClusterSettings {
+            partitions: u32::from(config.partitions),
+            replication_factor: u32::from(config.replication_factor),
+            vnodes: config.vnodes,
+            durable: config.durable,
+        }),
+    })
+}
+
+/// The member whose place a joining node takes: one at the same address that is not there any more.
+async fn predecessor(core: &Core, node: NodeId, address: &str) -> Result<Option<NodeId>> {
+    let state = core.state();
+    let known = state.members.values().find(|m| m.address == address && m.node != node);
+    let Some(known) = known else { return Ok(None) };
+    let alive = known.node == core.node || {
+        let ping = request::Body::Ping(message::Ping::default());
+        core.pool.node(known.node).call(ping, PING).await.is_ok()
+    };
+    match alive {
+        true => Err(Error::new(Kind::InvalidArgument, "the address belongs to another member")
+            .with("address", address)
+            .with("member", known.node)),
+        // Whatever it holds would be thrown away. It may only be without its disk for a moment.
+        false => match admin::check_replacement(core, known.node) {
+            Ok(()) => Ok(Some(known.node)),
+            Err(error) => Err(error.into_kind(Kind::Unavailable)),
+        },
+    }
+}
+
+#[cfg(test)]
+#[path = "dispatch_test.rs"]
+pub(crate) mod tests;

@@ -1,0 +1,353 @@
+//! Plain calls, for programs in any language: answered by a client in this process, as any other is.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, Stream, StreamExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::response_quota::Meter;
+use crate::client::{Attempt, Client, Found, Pair, Query, Scan, Way, behind};
+use crate::rpc::message::{self, batch_result, get_many_result, request};
+use crate::rpc::{self, Answer, Call, Caller, Handler, Peer, Reply, convert};
+use crate::types::{
+    Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Result, Seam,
+    SessionId, limits,
+};
+
+/// The most that the values of one answer may take, in bytes.
+const VALUES_BYTES: usize = limits::BATCH_BYTES;
+/// Scans that are open at once.
+const SCANS: usize = 64;
+/// How long a scan waits for its reader to take a page.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Answers plain calls.
+pub(crate) struct Front {
+    client: Client,
+    handler: Arc<dyn Handler>,
+    budget: Budget,
+    scans: Arc<Semaphore>,
+    serves: watch::Receiver<bool>,
+}
+
+impl Front {
+    /// A front over the node whose handler that is.
+    pub(crate) fn new(
+        handler: Arc<dyn Handler>,
+        limits: Limits,
+        seam: Seam,
+        serves: watch::Receiver<bool>,
+    ) -> Front {
+        let budget = Budget::new(limits.inflight_bytes);
+        let scans = Arc::new(Semaphore::new(SCANS));
+        let client = Client::new(Way::Here(stranger(handler.clone())), limits, seam);
+        Front { client, handler, budget, scans, serves }
+    }
+
+    /// The client, for one call, whose answers take room; of values there may be so much.
+    fn metered(&self, call: &Call, most: usize) -> (Client, Arc<Meter>) {
+        let meter = Arc::new(Meter::new(self.handler.clone(), call.room.clone(), most));
+        (self.client.by(Way::Here(stranger(meter.clone()))), meter)
+    }
+
+    fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
+        let query = query(request, call.left())?;
+        let place = Arc::clone(&self.scans).try_acquire_owned().map_err(|_| {
+            Error::new(Kind::Overloaded, "too many scans are open").with("limit", SCANS)
+        })?;
+        let (client, meter) = self.metered(call, usize::MAX);
+        let asked = query.freshness.consistency;
+        Ok(Opened { scan: Scan::new(client, query), meter, asked, _place: place })
+    }
+}
+
+/// The node, for whoever calls over gRPC: nobody that we know, like a client.
+fn stranger(handler: Arc<dyn Handler>) -> Peer {
+    Peer::local(handler, Arc::new(Caller::default()))
+}
+
+/// A scan with what it takes of the node.
+struct Opened {
+    scan: Scan,
+    meter: Arc<Meter>,
+    asked: Consistency,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Opened {
+    /// The next page; none at the end.
+    async fn next(&mut self) -> Result<Option<message::ScanResponse>> {
+        let pairs = self.scan.next().await?;
+        if pairs.is_empty() {
+            return Ok(None);
+        }
+        let let_go = pairs.iter().chain(self.scan.forgotten());
+        let bytes: usize = let_go.map(|pair| Meter::pair(&pair.key, &pair.value)).sum();
+        let pairs = pairs.into_iter().map(|Pair { key, value, revision }| message::ScanPair {
+            key,
+            value,
+            revision,
+        });
+        let consistency = number(self.scan.consistency().unwrap_or(self.asked));
+        let page = message::ScanResponse { pairs: pairs.collect(), consistency };
+        // What it takes from here on goes with it, until it is sent.
+        drop(self.meter.room().split(bytes.saturating_sub(convert::sent_bytes(&page))));
+        Ok(Some(page))
+    }
+}
+
+/// Hands on what comes, until the deadline if there is one, or until its reader takes nothing for so long. Whatever
+/// `pages` holds is gone then, be the reader there or not.
+fn hand<T: Send + 'static>(
+    pages: impl Stream<Item = Result<T>> + Send + 'static,
+    deadline: Option<Instant>,
+    patience: Duration,
+) -> BoxStream<'static, Result<T>> {
+    let (sender, receiver) = mpsc::channel(1);
+    let mut task = JoinSet::new();
+    task.spawn(async move {
+        let all = all(pages, sender.clone(), patience);
+        let ended = match deadline {
+            None => all.await,
+            Some(deadline) => tokio::time::timeout_at(deadline, all).await.unwrap_or_else(|_| {
+                Err(Error::new(Kind::Timeout, "the scan did not come to its end in time"))
+            }),
+        };
+        if let Err(error) = ended {
+            // A reader who has gone needs no reason.
+            drop(sender.send(Err(error)).await);
+        }
+    });
+    // The task ends with the stream.
+    let read = |(mut receiver, task): (mpsc::Receiver<Result<T>>, JoinSet<()>)| async move {
+        receiver.recv().await.map(|page| (page, (receiver, task)))
+    };
+    stream::unfold((receiver, task), read).boxed()
+}
+
+async fn all<T>(
+    pages: impl Stream<Item = Result<T>>,
+    sender: mpsc::Sender<Result<T>>,
+    patience: Duration,
+) -> Result<()> {
+    let mut pages = std::pin::pin!(pages);
+    while let Some(page) = pages.next().await {
+        match tokio::time::timeout(patience, sender.send(page)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => break,
+            Err(_) => {
+                return Err(Error::new(Kind::Timeout, "the reader has taken nothing for too long")
+                    .with("waited_ms", patience.as_millis()));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn freshness(consistency: i32, nearest: bool) -> Result<Freshness> {
+    let number = u32::try_from(consistency).unwrap_or(u32::MAX);
+    Ok(Freshness { consistency: Consistency::from_number(number)?, nearest })
+}
+
+fn number(consistency: Consistency) -> i32 {
+    i32::try_from(consistency.number()).unwrap_or_default()
+}
+
+fn entry(found: Found) -> Option<message::Entry> {
+    let (value, revision) = found.value?;
+    Some(message::Entry { value, revision, consistency: number(found.consistency) })
+}
+
+fn problem(error: &Error) -> message::Problem {
+    let kind = error.kind();
+    message::Problem {
+        code: kind.code(),
+        message: error.to_string(),
+        retryable: kind.retryable(),
+        maybe_applied: kind.maybe_applied(),
+        revision: error.revision(),
+    }
+}
+
+fn attempt(attempt: message::Attempt) -> Attempt {
+    Attempt {
+        session: SessionId(attempt.session),
+        sequence: attempt.sequence,
+        lowest_unanswered: attempt.lowest_unanswered,
+        not_after_ms: attempt.not_after_ms,
+    }
+}
+
+impl rpc::Front for Front {
+    fn serves(&self) -> watch::Receiver<bool> {
+        self.serves.clone()
+    }
+
+    fn budget(&self) -> Budget {
+        self.budget.clone()
+    }
+
+    fn get(&self, request: message::GetRequest, call: Call) -> Reply<message::GetResponse> {
+        let (client, _) = self.metered(&call, usize::MAX);
+        async move {
+            let freshness = freshness(request.consistency, request.nearest)?;
+            let found = client.get(request.key, freshness, call.left()).await?;
+            let consistency = number(found.consistency);
+            Ok(message::GetResponse { entry: entry(found), consistency })
+        }
+        .boxed()
+    }
+
+    fn put(&self, request: message::PutRequest, call: Call) -> Reply<message::PutResponse> {
+        let client = self.client.clone();
+        async move {
+            let message::PutRequest { key, value, if_revision, attempt: numbered } = request;
+            let revision = match numbered.map(attempt) {
+                None => client.put(key, value, if_revision, call.left()).await?,
+                Some(numbered) => {
+                    let put = Mutation::Put { key, value, if_revision };
+                    match client.run(numbered, put, call.left()).await? {
+                        Outcome::Put { revision } => revision,
+                        _ => return Err(unexpected()),
+                    }
+                }
+            };
+            Ok(message::PutResponse { revision })
+        }
+        .boxed()
+    }
+
+    fn delete(
+        &self,
+        request: message::DeleteRequest,
+        call: Call,
+    ) -> Reply<message::DeleteResponse> {
+        let client = self.client.clone();
+        async move {
+            let message::DeleteRequest { key, if_revision, attempt: numbered } = request;
+            let existed = match numbered.map(attempt) {
+                None => client.delete(key, if_revision, call.left()).await?,
+                Some(numbered) => {
+                    let delete = Mutation::Delete { key, if_revision };
+                    match client.run(numbered, delete, call.left()).await? {
+                        Outcome::Deleted { existed } => existed,
+                        _ => return Err(unexpected()),
+                    }
+                }
+            };
+            Ok(message::DeleteResponse { existed })
+        }
+        .boxed()
+    }
+
+    fn get_many(
+        &self,
+        request: message::GetManyRequest,
+        call: Call,
+    ) -> Reply<message::GetManyResponse> {
+        let (client, _) = self.metered(&call, VALUES_BYTES);
+        async move {
+            let freshness = freshness(request.consistency, request.nearest)?;
+            let found = client.get_many(request.keys, freshness, call.left()).await?;
+            let results = found.into_iter().map(|found| {
+                let consistency = found.as_ref().map_or(0, |found| number(found.consistency));
+                let result = match found {
+                    Ok(found) => entry(found).map(get_many_result::Result::Entry),
+                    Err(error) => Some(get_many_result::Result::Problem(problem(&error))),
+                };
+                message::GetManyResult { result, consistency }
+            });
+            Ok(message::GetManyResponse { results: results.collect() })
+        }
+        .boxed()
+    }
+
+    fn batch(&self, request: message::BatchRequest, call: Call) -> Reply<message::BatchResponse> {
+        let client = self.client.clone();
+        async move {
+            let changes = request.changes.into_iter().map(|change| match change {
+                message::BatchChange { key, value: Some(value) } => Change::Put { key, value },
+                message::BatchChange { key, value: None } => Change::Delete { key },
+            });
+            let numbered = request.attempt.map(attempt);
+            let outcomes = client.batch_as(numbered, changes.collect(), call.left()).await?;
+            let results = outcomes.into_iter().map(|outcome| {
+                let result = match outcome {
+                    Ok(Outcome::Put { revision }) => {
+                        batch_result::Result::Put(message::PutResponse { revision })
+                    }
+                    Ok(Outcome::Deleted { existed }) => {
+                        batch_result::Result::Delete(message::DeleteResponse { existed })
+                    }
+                    Ok(_) => batch_result::Result::Problem(problem(&unexpected())),
+                    Err(error) => batch_result::Result::Problem(problem(&error)),
+                };
+                message::BatchResult { result: Some(result) }
+            });
+            Ok(message::BatchResponse { results: results.collect() })
+        }
+        .boxed()
+    }
+
+    fn scan(
+        &self,
+        request: message::ScanRequest,
+        call: Call,
+    ) -> BoxStream<'static, Result<message::ScanResponse>> {
+        let opened = match self.open(request, &call) {
+            Ok(opened) => opened,
+            Err(error) => return stream::once(std::future::ready(Err(error))).boxed(),
+        };
+        // None at the end, and after an error.
+        let pages = stream::unfold(Some(opened), |opened| async move {
+            let mut opened = opened?;
+            match opened.next().await {
+                Ok(page) => page.map(|page| (Ok(page), Some(opened))),
+                Err(error) => Some((Err(error), None)),
+            }
+        });
+        hand(pages, call.said.then_some(call.deadline), PATIENCE)
+    }
+
+    fn ask(&self, request: request::Body, call: Call) -> Answer {
+        Box::pin(stranger(self.handler.clone()).call(request, call.left()))
+    }
+}
+
+fn query(request: message::ScanRequest, timeout: Duration) -> Result<Query> {
+    let ranged = !request.start.is_empty() || request.end.is_some();
+    if ranged && !request.prefix.is_empty() {
+        return Err(Error::new(
+            Kind::InvalidArgument,
+            "a scan has a prefix, or a start and an end",
+        ));
+    }
+    let (start, end) = match ranged {
+        true => (request.start, request.end),
+        false => {
+            let end = behind(&request.prefix);
+            (request.prefix, end)
+        }
+    };
+    Ok(Query {
+        start,
+        end,
+        reverse: request.reverse,
+        keys_only: request.keys_only,
+        limit: (request.limit > 0).then_some(request.limit),
+        freshness: freshness(request.consistency, request.nearest)?,
+        timeout,
+    })
+}
+
+fn unexpected() -> Error {
+    Error::internal("a request was answered with something else")
+}
+
+#[cfg(test)]
+#[path = "gateway_test.rs"]
+mod tests;

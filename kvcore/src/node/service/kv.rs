@@ -1,0 +1,357 @@
+//! What clients ask of the partitions: found out whose it is, done here or passed on to who can.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::node::context::Core;
+use crate::partition::{Moment, Replica, Span, Value};
+use crate::placement::Assignment;
+use crate::rpc::convert;
+use crate::rpc::message::{self, execute, executed, reply, request};
+use crate::types::{
+    Command, Consistency, Error, Freshness, Kind, Limits, NodeId, PartitionId, Result, Room, Token,
+    limits,
+};
+
+/// How often a request is passed on from node to node at most: to somebody who holds the partition,
+/// and from there to its leader.
+const HOPS: u32 = 2;
+/// The most that the answer to a request for many keys holds, in bytes, but for its first value.
+const VALUES_BYTES: usize = 4 * 1024 * 1024;
+/// About what a record of the state takes besides key and value, in bytes.
+const RECORD: usize = 256;
+
+/// About what a request takes while it is under way, in bytes.
+pub(crate) fn weight(execute: &message::Execute) -> usize {
+    64 + match &execute.operation {
+        Some(execute::Operation::Put(put)) => put.key.len() + put.value.len(),
+        Some(execute::Operation::Batch(batch)) => {
+            let bytes = |change: &message::Change| {
+                64 + change.key.len() + change.value.as_ref().map_or(0, |value| value.len())
+            };
+            batch.changes.iter().map(bytes).sum()
+        }
+        Some(execute::Operation::GetMany(many)) => many.keys.iter().map(|key| 64 + key.len()).sum(),
+        Some(execute::Operation::Scan(scan)) => scan.bytes.min(limits::PAGE_BYTES as u32) as usize,
+        _ => 0,
+    }
+}
+
+/// About what a write adds to the state at most, in bytes: a record for each key, and one for the answer.
+fn growth(execute: &message::Execute) -> usize {
+    let records = match &execute.operation {
+        Some(execute::Operation::Batch(batch)) => batch.changes.len(),
+        _ => 1,
+    };
+    weight(execute) + (1 + records) * RECORD
+}
+
+/// How fresh what is asked for must be; nothing for what is no read.
+fn freshness(execute: &message::Execute) -> Result<Option<Freshness>> {
+    let (number, nearest) = match &execute.operation {
+        Some(execute::Operation::Get(get)) => (get.consistency, get.nearest),
+        Some(execute::Operation::GetMany(many)) => (many.consistency, many.nearest),
+        Some(execute::Operation::Scan(scan)) => (scan.consistency, scan.nearest),
+        _ => return Ok(None),
+    };
+    Ok(Some(Freshness { consistency: Consistency::from_number(number)?, nearest }))
+}
+
+/// The partition that an operation is about, whose keys and values keep to the limits.
+fn partition_of(
+    limits: &Limits,
+    partitions: u16,
+    execute: &message::Execute,
+) -> Result<PartitionId> {
+    let of = |key: &[u8]| Token::of(key).partition(partitions);
+    match &execute.operation {
+        Some(execute::Operation::Get(get)) => {
+            limits.check_key(&get.key)?;
+            Ok(of(&get.key))
+        }
+        Some(execute::Operation::Delete(delete)) => {
+            limits.check_key(&delete.key)?;
+            Ok(of(&delete.key))
+        }
+        Some(execute::Operation::Put(put)) => {
+            limits.check_key(&put.key)?;
+            limits.check_value(&put.value)?;
+            Ok(of(&put.key))
+        }
+        Some(execute::Operation::Batch(batch)) => {
+            let changes: Vec<_> = batch.changes.iter().cloned().map(Into::into).collect();
+            limits.check_changes(&changes)?;
+            let keys = batch.changes.iter().map(|change| change.key.as_ref());
+            named(partitions, batch.partition, keys)
+        }
+        Some(execute::Operation::GetMany(many)) => {
+            limits.check_keys(&many.keys)?;
+            named(partitions, many.partition, many.keys.iter().map(AsRef::as_ref))
+        }
+        Some(execute::Operation::Scan(scan)) => {
+            named(partitions, scan.partition, std::iter::empty())
+        }
+        None => Err(Error::new(Kind::Unsupported, "an operation that is not known here")),
+    }
+}
+
+/// The partition that a request names, if all its keys are of that one.
+fn named<'a>(
+    partitions: u16,
+    partition: u32,
+    mut keys: impl Iterator<Item = &'a [u8]>,
+) -> Result<PartitionId> {
+    let named = u16::try_from(partition).ok().filter(|number| *number < partitions);
+    let named = named.map(PartitionId).ok_or_else(|| {
+        Error::new(Kind::InvalidArgument, "there is no such partition")
+            .with("partition", partition)
+            .with("partitions", partitions)
+    })?;
+    match keys.all(|key| Token::of(key).partition(partitions) == named) {
+        true => Ok(named),
+        false => Err(Error::new(Kind::InvalidArgument, "a key of another partition")
+            .with("partition", named)),
+    }
+}
+
+/// Runs an operation where its partition is led: here, or where this node believes that to be. A read for
+/// which any replica will do is answered here, if there is one here that can.
+pub(crate) async fn run(
+    core: &Core,
+    execute: message::Execute,
+    room: Room,
+    timeout: Duration,
+) -> Result<message::Executed> {
+    let begun = Instant::now();
+    let partition = partition_of(&core.config.limits, core.state().config.partitions, &execute)?;
+    let freshness = freshness(&execute)?;
+    let anywhere = freshness.is_some_and(Freshness::anywhere);
+    let replica = core.host.replica(partition);
+    let able = |replica: &&Arc<Replica>| {
+        let group = replica.group();
+        group.leads() || anywhere && group.votes()
+    };
+    if let Some(replica) = replica.as_ref().filter(able) {
+        let done = match freshness {
+            Some(freshness) => read(core, replica, &execute, freshness, &room).await,
+            None => return write(core, replica, execute, room).await,
+        };
+        match done {
+            // Somebody else may be able to.
+            Err(error) if error.kind() == Kind::Unavailable && !replica.group().leads() => {}
+            done => return done,
+        }
+    }
+    if execute.hops >= HOPS {
+        return Err(Error::new(Kind::Unavailable, "the partition's leader is not known here")
+            .with("partition", partition));
+    }
+    let target = forward_to(core, partition, replica.as_deref(), anywhere);
+    let target = target.map_err(|error| match core.host.damage().of(partition) {
+        Some(_) => Error::new(Kind::Corruption, "what this node has of the partition is damaged")
+            .with("partition", partition)
+            .because(error),
+        None => error,
+    })?;
+    let onward = message::Execute { hops: execute.hops + 1, ..execute };
+    let left = timeout.saturating_sub(begun.elapsed());
+    let passed_on = core.pool.node(target).call(request::Body::Execute(onward), left).await;
+    match passed_on.map_err(ending)? {
+        // Who answered what only a leader may answer leads, unless it knows better.
+        reply::Body::Executed(mut executed) => {
+            if executed.leader == 0 && !anywhere {
+                executed.leader = target.0;
+            }
+            Ok(executed)
+        }
+        _ => Err(Error::internal("a request was answered with something else")),
+    }
+}
+
+/// That this node is about to end, and has passed nothing on, is its own affair: another one may answer.
+pub(crate) fn ending(error: Error) -> Error {
+    match error.kind() {
+        Kind::Closed => error.into_kind(Kind::Unavailable),
+        _ => error,
+    }
+}
+
+/// Whom to pass a request on to.
+fn forward_to(
+    core: &Core,
+    partition: PartitionId,
+    here: Option<&Replica>,
+    anywhere: bool,
+) -> Result<NodeId> {
+    let leader = here.and_then(|replica| replica.group().leader()).map(|(_, node)| node);
+    let (state, reachable) = (core.state(), core.reachable());
+    let in_contact = leader
+        .is_some_and(|leader| reachable.contains(&leader) || core.pool.node(leader).is_relayed())
+        && here.is_some_and(|replica| replica.group().has_working_leader());
+    if !in_contact {
+        // When links are cut, only some holders may reach the leader.
+        let vitals = core.vitals.lock();
+        let serves = |node: &NodeId| {
+            reachable.contains(node)
+                && vitals
+                    .get(node)
+                    .is_some_and(|report| !report.leaderless.contains(&partition.0.into()))
+        };
+        let holders =
+            state.table.assignment(partition).into_iter().flat_map(|placed| &placed.replicas);
+        let serving = holders.map(|replica| replica.node).filter(serves).collect();
+        if let Some(holder) = choose(core.node, None, state.table.assignment(partition), &serving) {
+            return Ok(holder);
+        }
+    }
+    // Who was the leader may be the very one that is gone.
+    let leader = leader.filter(|leader| !anywhere || reachable.contains(leader));
+    choose(core.node, leader, state.table.assignment(partition), &reachable).ok_or_else(|| {
+        Error::new(Kind::Unavailable, "the partition has no leader").with("partition", partition)
+    })
+}
+
+/// The leader if the replica here knows it, else whoever else holds the partition, the node that should
+/// lead it first: a replica that knows no leader may only be new, or cut off from the others.
+fn choose(
+    here: NodeId,
+    leader: Option<NodeId>,
+    assignment: Option<&Assignment>,
+    reachable: &BTreeSet<NodeId>,
+) -> Option<NodeId> {
+    if let Some(leader) = leader.filter(|leader| *leader != here) {
+        return Some(leader);
+    }
+    let assignment = assignment?;
+    let holders = assignment.replicas.iter().map(|replica| replica.node);
+    let mut preferred_first = assignment.preferred.into_iter().chain(holders);
+    preferred_first.find(|node| *node != here && reachable.contains(node))
+}
+
+/// Writes, as the leader.
+async fn write(
+    core: &Core,
+    replica: &Replica,
+    execute: message::Execute,
+    room: Room,
+) -> Result<message::Executed> {
+    // A delete makes room.
+    let removes = match &execute.operation {
+        Some(execute::Operation::Delete(_)) => true,
+        Some(execute::Operation::Batch(batch)) => {
+            batch.changes.iter().all(|change| change.value.is_none())
+        }
+        _ => false,
+    };
+    core.space.admit(removes)?;
+    let admitted = if removes { None } else { core.storage.admit(growth(&execute))? };
+    let held = Box::new((room, admitted));
+    let mut command = Command::try_from(execute)?;
+    command.mutation = command.mutation.detached();
+    let outcome = replica.write(command, held).await?;
+    convert::executed(outcome, core.state().epoch())
+}
+
+/// Reads, from any replica that can prove to be as fresh as wanted.
+async fn read(
+    core: &Core,
+    replica: &Arc<Replica>,
+    execute: &message::Execute,
+    freshness: Freshness,
+    room: &Room,
+) -> Result<message::Executed> {
+    let found = find(core, replica, execute, freshness.consistency, room).await;
+    let result = found.map_err(|error| damaged(core, replica, error))?;
+    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result: Some(result) })
+}
+
+async fn find(
+    core: &Core,
+    replica: &Arc<Replica>,
+    execute: &message::Execute,
+    wanted: Consistency,
+    room: &Room,
+) -> Result<executed::Result> {
+    match &execute.operation {
+        Some(execute::Operation::Get(get)) => {
+            let (found, how) = replica.read(&get.key, wanted).await?;
+            Ok(executed::Result::Value(value(found, how)))
+        }
+        Some(execute::Operation::GetMany(many)) => {
+            let (moment, how) = replica.moment(wanted).await?;
+            // The keys are slices of the packet they came in; they go with it.
+            let keys = many.keys.clone();
+            let values = core.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
+            Ok(executed::Result::Values(message::Values { values }))
+        }
+        Some(execute::Operation::Scan(scan)) => {
+            let largest = if scan.keys_only { Some(0) } else { scan.largest };
+            let span = Span {
+                start: scan.start.clone(),
+                end: scan.end.clone(),
+                reverse: scan.reverse,
+                largest: largest.map_or(usize::MAX, |bytes| bytes as usize),
+                pairs: (scan.pairs as usize).clamp(1, limits::PAGE_PAIRS),
+                bytes: (scan.bytes as usize).min(limits::PAGE_BYTES),
+            };
+            let (asked, (moment, how)) = (span.bytes, replica.moment(wanted).await?);
+            let (pairs, more) = core.host.reads.scans.read(move || moment.page(&span)).await?;
+            // A first pair that is larger than what was asked for has not been weighed yet.
+            let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
+            room.grow(bytes.saturating_sub(asked))?;
+            let pairs = pairs.into_iter().map(|pair| message::Pair {
+                key: pair.key,
+                value: pair.value,
+                revision: pair.revision,
+                left_out: u32::try_from(pair.left_out).unwrap_or(u32::MAX),
+            });
+            let consistency = Some(how.number());
+            Ok(executed::Result::Page(message::Page { pairs: pairs.collect(), more, consistency }))
+        }
+        _ => Err(Error::internal("not a read")),
+    }
+}
+
+fn value(found: Option<Value>, how: Consistency) -> message::Value {
+    let consistency = how.number();
+    match found {
+        None => message::Value { consistency, ..message::Value::default() },
+        Some((value, revision)) => message::Value { found: true, value, revision, consistency },
+    }
+}
+
+/// The values of the first keys: as many as go into one answer.
+fn values(moment: &Moment, keys: &[bytes::Bytes], how: Consistency) -> Result<Vec<message::Value>> {
+    let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    for key in keys {
+        let found = value(moment.get(key)?, how);
+        bytes += found.value.len();
+        if bytes > VALUES_BYTES && !values.is_empty() {
+            break;
+        }
+        values.push(found);
+    }
+    Ok(values)
+}
+
+/// A read that came upon damage, or that the disk refused: the replica stops, and another one leads, if
+/// there is one.
+fn damaged(core: &Core, replica: &Replica, error: Error) -> Error {
+    if error.kind() != Kind::Corruption && !error.is_unreadable() {
+        return error;
+    }
+    core.host.raise_alarm();
+    let state = core.state();
+    let placed = state.table.assignment(replica.partition());
+    match placed.is_some_and(|placed| placed.replicas.len() > 1) {
+        true => error.into_kind(Kind::Unavailable),
+        false => error,
+    }
+}
+
+#[cfg(test)]
+#[path = "kv_test.rs"]
+mod tests;

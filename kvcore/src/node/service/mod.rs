@@ -1,0 +1,6 @@
+//! Request handling.
+
+pub(super) mod dispatch;
+pub(super) mod gateway;
+pub(super) mod kv;
+pub(super) mod response_quota;

@@ -1,0 +1,201 @@
+//! Ownership of the data directory: its layout, its lock, and the protection of files that are not distkv's.
+//!
+//! The path is resolved once, when the directory is locked, so a later `chdir` or a changed symbolic link has no effect.
+
+use std::fs::{self, File, TryLockError};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use super::corruption::DAMAGED;
+use super::identity::{self, Identity};
+use super::space::{RESERVE, is_reserve};
+use crate::types::os::{PinnedPath, create_private_dir, private_file};
+use crate::types::{Error, Kind, NodeId, Result};
+use crate::wal;
+
+pub(crate) const LOG: &str = "log";
+pub(crate) const STATE: &str = "state";
+pub(crate) const SNAPSHOTS: &str = "snapshots";
+pub(crate) const PEERS: &str = "distkv-peers.json";
+const LOCK: &str = "LOCK";
+
+/// The subdirectories whose contents belong to the node.
+const SUBDIRECTORIES: [&str; 6] =
+    [LOG, STATE, SNAPSHOTS, DAMAGED, "state.salvaged", "state.damaged"];
+
+/// A data directory that no other process uses as long as this lives.
+pub(crate) struct Directory {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Directory {
+    /// Makes the directory if need be, and locks it.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if another process uses it or it cannot be made, `StorageFull`.
+    pub(crate) fn lock(path: &Path) -> Result<Directory> {
+        let unusable = |error: std::io::Error| {
+            let error = Error::from(error);
+            match error.kind() {
+                Kind::StorageFull => error,
+                _ => Error::new(Kind::InvalidArgument, "the data directory cannot be used")
+                    .because(error),
+            }
+            .with("data_dir", path.display())
+        };
+        make_durable(path).map_err(unusable)?;
+        let path = &resolve(path).map_err(unusable)?;
+        check_collisions(path)?;
+        let lock = private_file().open(path.join(LOCK)).map_err(unusable)?;
+        take(&lock, path)?;
+        // What a crash has left there may have its name in memory only, as an identity that was just written.
+        File::open(path).and_then(|dir| dir.sync_all()).map_err(unusable)?;
+        Ok(Directory { path: path.to_owned(), _lock: lock })
+    }
+
+    /// Keeps processes from using the directory while it is looked at, without changing it. One that no
+    /// process has ever used has nothing to hold.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if there is no such directory, or a process uses it.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn hold(path: &Path) -> Result<Option<Directory>> {
+        if !path.is_dir() {
+            return Err(Error::new(Kind::InvalidArgument, "there is no such data directory")
+                .with("data_dir", path.display()));
+        }
+        match File::open(path.join(LOCK)) {
+            Ok(lock) => {
+                take(&lock, path)?;
+                Ok(Some(Directory { path: path.to_owned(), _lock: lock }))
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::from(error).with("data_dir", path.display())),
+        }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Renames the subdirectories of a node that was replaced to `NAME.old-NODE`.
+    pub(crate) fn set_aside(&self, node: NodeId) -> Result<()> {
+        for name in SUBDIRECTORIES.into_iter().filter(|name| self.path.join(name).exists()) {
+            let path = self.path.join(name);
+            fs::rename(&path, self.path.join(format!("{name}.old-{node}")))
+                .map_err(|error| Error::new(Kind::InvalidArgument, "the old copy cannot be renamed; empty the data directory and start the node with addresses to join").with("directory", path.display()).because(error))?;
+        }
+        Ok(File::open(&self.path)?.sync_all()?)
+    }
+}
+
+/// Makes a directory and those above it, as far as they are not there, and their names durable: a node
+/// whose directory a power failure takes away would begin as another one.
+fn make_durable(path: &Path) -> std::io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let above = match path.parent() {
+        Some(above) if !above.as_os_str().is_empty() => above,
+        _ => Path::new("."),
+    };
+    make_durable(above)?;
+    match create_private_dir(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {}
+        made => made?,
+    }
+    File::open(above)?.sync_all()
+}
+
+/// The absolute path of a directory, without symbolic links. Links into another mount namespace, such as
+/// `/proc/PID/root`, do not lead where they read, and are kept.
+fn resolve(path: &Path) -> std::io::Result<PathBuf> {
+    let inode = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino())).ok();
+    if !path.is_dir() {
+        return Err(std::io::ErrorKind::NotADirectory.into());
+    }
+    match path.canonicalize() {
+        Ok(real) if inode(&real) == inode(path) => Ok(real),
+        _ => std::path::absolute(path),
+    }
+}
+
+fn take(lock: &File, path: &Path) -> Result<()> {
+    lock.try_lock().map_err(|error| {
+        match error {
+            TryLockError::WouldBlock => {
+                Error::new(Kind::InvalidArgument, "the data directory is in use by another process")
+            }
+            TryLockError::Error(error) => {
+                Error::new(Kind::InvalidArgument, "the data directory cannot be used")
+                    .because(error)
+            }
+        }
+        .with("data_dir", path.display())
+    })
+}
+
+/// Refuses a directory in which a foreign file has a name that distkv needs. Changes nothing.
+///
+/// # Errors
+/// `InvalidArgument` naming the file; as [`Identity::load`].
+pub(crate) fn check_collisions(dir: &Path) -> Result<()> {
+    let exists = |name: &str| dir.join(name).symlink_metadata().is_ok();
+    let locked = fs::metadata(dir.join(LOCK)).is_ok_and(|lock| lock.is_file() && lock.len() == 0);
+    // An interrupted first start leaves the lock file and the state, but no identity.
+    let ours =
+        (locked && (exists(STATE) || exists(identity::NAME))) || Identity::load(dir)?.is_some();
+    let collision = if ours {
+        let fits = |name: &str| match name {
+            RESERVE => is_reserve(&dir.join(name)),
+            LOCK => dir.join(name).is_file(),
+            _ => dir.join(name).is_dir(),
+        };
+        [RESERVE, LOCK, SNAPSHOTS, DAMAGED].into_iter().find(|name| exists(name) && !fits(name))
+    } else {
+        let files = [identity::NAME, "identity.new", RESERVE, PEERS, "distkv-peers.new"]
+            .into_iter()
+            .chain((!locked).then_some(LOCK));
+        let occupied = SUBDIRECTORIES.into_iter().filter(|name| !is_empty_dir(&dir.join(name)));
+        occupied.chain(files).find(|name| exists(name))
+    };
+    collision.map_or(Ok(()), |name| {
+        Err(Error::new(
+            Kind::InvalidArgument,
+            "the data directory holds a file that distkv did not create, under a name that it needs; \
+             move the file or choose another directory",
+        )
+        .with("file", dir.join(name).display()))
+    })
+}
+
+/// Whether this is an empty directory or the mount point of a new file system.
+fn is_empty_dir(path: &Path) -> bool {
+    fs::read_dir(path).is_ok_and(|mut entries| {
+        entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
+    })
+}
+
+/// Detects that an open data directory or its log was removed, moved or replaced. Writes to open files would still
+/// succeed then, but a restart would not find them.
+pub(crate) struct LayoutGuard {
+    log: PathBuf,
+    pinned: [PinnedPath; 2],
+}
+
+impl LayoutGuard {
+    pub(crate) fn new(dir: &Path) -> Result<LayoutGuard> {
+        let log = dir.join(LOG);
+        Ok(LayoutGuard { pinned: [PinnedPath::open(dir)?, PinnedPath::open(&log)?], log })
+    }
+
+    /// # Errors
+    /// `Corruption`.
+    pub(crate) fn check(&self) -> Result<()> {
+        self.pinned.iter().try_for_each(PinnedPath::check)?;
+        // A listing can miss a segment that is renamed meanwhile, so ask twice.
+        let emptied = (0..2).all(|_| matches!(wal::is_established(&self.log), Ok(false)));
+        if emptied { Err(PinnedPath::lost(&self.log)) } else { Ok(()) }
+    }
+}

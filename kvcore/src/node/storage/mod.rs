@@ -1,0 +1,510 @@
+//! Where a node keeps its logs and its state: a directory, or memory.
+
+pub(super) mod corruption;
+pub(super) mod directory;
+pub(super) mod identity;
+#[cfg(feature = "rocksdb")]
+pub(super) mod inspect;
+pub(super) mod space;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, RwLock};
+
+use self::directory::{Directory, LOG, LayoutGuard, SNAPSHOTS, STATE};
+use self::identity::Identity;
+use crate::engine::{Engine, Family, MemoryEngine, Ranges, keys};
+use crate::raft::{LogStore, MemoryLog, Staging, Weight};
+use crate::types::config::StorageConfig;
+use crate::types::level::FeatureLevel;
+use crate::types::{Budget, Error, GroupId, Kind, ReplicaId, Result, Room};
+use crate::wal::{self, Tag, Wal};
+
+/// A full log keeps one in so many bytes of a segment free of entries.
+const RESERVED: u64 = 8;
+/// The log keeps its newest entries in memory, up to one in so many bytes of the memory limit.
+const LOG_CACHE: u64 = 8;
+/// What was written lately gathers in tables of one in so many bytes of the memory limit. There are four of them at worst.
+#[cfg(feature = "rocksdb")]
+const TABLE: usize = 8;
+/// A state that fails again so soon after it was opened anew is looked through.
+const AGAIN: Duration = Duration::from_secs(60);
+
+/// The logs and the state of a node.
+pub(super) struct Storage {
+    directory: Option<PathBuf>,
+    guard: Option<LayoutGuard>,
+    config: StorageConfig,
+    logs: RwLock<Logs>,
+    /// See [`wal::Options::sequence`].
+    pub(super) log_sequence: Arc<AtomicU64>,
+    engine: Arc<dyn Engine>,
+    staging: Staging,
+    /// When the state was last opened anew.
+    reopened: Mutex<Option<Instant>>,
+    /// Held while `identity.json` is rewritten.
+    identity: Mutex<()>,
+}
+
+enum Logs {
+    Disk(Wal),
+    Memory {
+        logs: Mutex<HashMap<Tag, MemoryLog>>,
+        engine: Arc<MemoryEngine>,
+        /// What writes that were let in may still add to the engine.
+        coming: Budget,
+    },
+}
+
+impl Storage {
+    /// Opens what is in a directory, or begins with nothing in memory. `seed` is a random number. Blocks
+    /// while the log is read.
+    ///
+    /// # Errors
+    /// `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
+    pub(super) fn open(dir: Option<&Path>, config: &StorageConfig, seed: u64) -> Result<Storage> {
+        let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
+        let log_sequence = Arc::default();
+        let (logs, engine): (Logs, Arc<dyn Engine>) = match dir {
+            None => {
+                // A replica that arrives may find here what other nodes let in for the partitions that they
+                // lead.
+                let engine = Arc::new(MemoryEngine::new(memory_limit.saturating_mul(2)));
+                let coming = Budget::new(usize::MAX);
+                let logs = Mutex::default();
+                (Logs::Memory { logs, engine: engine.clone(), coming }, engine)
+            }
+            Some(dir) => {
+                let engine = open_state(&dir.join(STATE), config)?;
+                let wal = Wal::open(&dir.join(LOG), wal_options(config, &log_sequence))?;
+                // Before the node is a member of anything: see `check`.
+                wal.establish()?;
+                (Logs::Disk(wal), engine)
+            }
+        };
+        let snapshots = dir.map(|dir| dir.join(SNAPSHOTS));
+        let staging = Staging::open(snapshots, memory_limit, config.snapshot_rate, seed)?;
+        Ok(Storage {
+            directory: dir.map(Path::to_owned),
+            guard: dir.map(LayoutGuard::new).transpose()?,
+            config: config.clone(),
+            logs: RwLock::new(logs),
+            log_sequence,
+            engine,
+            staging,
+            reopened: Mutex::default(),
+            identity: Mutex::default(),
+        })
+    }
+
+    /// The data directory, if there is one.
+    pub(super) fn directory(&self) -> Option<&Path> {
+        self.directory.as_deref()
+    }
+
+    /// Checks that the data directory is still the one that was opened. Blocks.
+    ///
+    /// # Errors
+    /// `Corruption`.
+    pub(super) fn check_in_place(&self) -> Result<()> {
+        // The engine is always asked, so that it stops its compactions.
+        self.guard.as_ref().map_or(Ok(()), LayoutGuard::check).and(self.engine.check_in_place())
+    }
+
+    /// Durably locks versions below a feature level out of the data directory. Blocks.
+    ///
+    /// # Errors
+    /// `Corruption`, `StorageFull`, `Internal`.
+    pub(super) fn raise_level(&self, level: FeatureLevel) -> Result<()> {
+        let Some(dir) = self.directory() else { return Ok(()) };
+        let _alone = self.identity.lock();
+        self.check_in_place()?;
+        let lost = || Error::new(Kind::Corruption, "the data directory has lost its identity");
+        let mut identity = Identity::load(dir)?.ok_or_else(lost)?;
+        let place = identity.place.as_mut().ok_or_else(lost)?;
+        place.level = place.level.max(level);
+        identity.save(dir)
+    }
+
+    /// What the storage may take.
+    pub(super) fn config(&self) -> &StorageConfig {
+        &self.config
+    }
+
+    /// Whether no replica keeps anything here.
+    ///
+    /// # Errors
+    /// The engine's.
+    pub(super) fn is_empty(&self) -> Result<bool> {
+        let view = self.engine.view()?;
+        Ok(self.tags().is_empty() && keys::replicas(view.as_ref())?.is_empty())
+    }
+
+    /// Checks that the directory of a member still has what it had: a member that began again with an
+    /// empty log would break the promises it made.
+    ///
+    /// # Errors
+    /// `Corruption` naming what is gone.
+    pub(super) fn check(directory: &Directory) -> Result<()> {
+        for part in [LOG, STATE] {
+            let path = directory.path().join(part);
+            if !path.is_dir() {
+                return Err(Error::new(
+                    Kind::Corruption,
+                    "the data directory has lost a part; remove all of it to join as a new node",
+                )
+                .with("missing", path.display()));
+            }
+        }
+        // The folder may be there although what was in it is not: it may be where another file system was
+        // to be mounted.
+        let log = directory.path().join(LOG);
+        if !wal::is_established(&log)? {
+            return Err(Error::new(
+                Kind::Corruption,
+                "the data directory has lost its log; remove all of it to join as a new node",
+            )
+            .with("empty", log.display()));
+        }
+        Ok(())
+    }
+
+    pub(super) fn engine(&self) -> Arc<dyn Engine> {
+        self.engine.clone()
+    }
+
+    pub(super) fn staging(&self) -> Staging {
+        self.staging.clone()
+    }
+
+    /// The log of a replica; a new one if there is none.
+    pub(super) fn log(&self, tag: Tag) -> Result<LogStore> {
+        match &*self.logs.read() {
+            Logs::Disk(wal) => wal.log(tag).map(LogStore::disk),
+            Logs::Memory { logs, .. } => {
+                Ok(LogStore::memory(logs.lock().entry(tag).or_default().clone()))
+            }
+        }
+    }
+
+    /// Removes the log of a replica that has left, and what has arrived for it.
+    pub(super) async fn forget(&self, tag: Tag) -> Result<()> {
+        self.staging.forget(tag)?;
+        if let Logs::Memory { logs, .. } = &*self.logs.read() {
+            logs.lock().remove(&tag);
+            return Ok(());
+        }
+        self.log(tag)?.remove().await
+    }
+
+    /// The logs there are.
+    pub(super) fn tags(&self) -> Vec<Tag> {
+        match &*self.logs.read() {
+            Logs::Disk(wal) => wal.tags(),
+            Logs::Memory { logs, .. } => logs.lock().keys().copied().collect(),
+        }
+    }
+
+    /// Lets in one more write, which adds so many bytes to the state at most; asked before it is proposed,
+    /// because once it is agreed on every replica must take it. What comes back is to be kept until it is in
+    /// the state.
+    ///
+    /// # Errors
+    /// `StorageFull`, `Overloaded`.
+    pub(super) fn admit(&self, bytes: usize) -> Result<Option<Room>> {
+        match &*self.logs.read() {
+            Logs::Disk(wal) if wal.is_full() => {
+                Err(Error::new(Kind::StorageFull, "the disk of the partition's leader is full"))
+            }
+            Logs::Disk(wal) if wal.pressure() => {
+                Err(Error::new(Kind::Overloaded, "the node's log has too much to write"))
+            }
+            Logs::Disk(_) => Ok(None),
+            Logs::Memory { engine, coming, .. } => {
+                let room = coming.take(bytes)?;
+                // What is written meanwhile counts twice for a moment, rather than not at all.
+                let (coming, held) = (coming.used(), engine.bytes());
+                if held.saturating_add(coming) as u64 > self.config.memory_limit {
+                    return Err(Error::new(Kind::Overloaded, "the node's memory is full")
+                        .with("bytes", held)
+                        .with("coming", coming)
+                        .with("limit", self.config.memory_limit));
+                }
+                Ok(Some(room))
+            }
+        }
+    }
+
+    /// Whether the log has no room for its next segment.
+    pub(super) fn log_is_full(&self) -> bool {
+        matches!(&*self.logs.read(), Logs::Disk(wal) if wal.is_full())
+    }
+
+    /// What entries may still take, in bytes, of a log that gets no more segments: some is left to votes and
+    /// to what makes room.
+    pub(super) fn log_left(&self) -> u64 {
+        match &*self.logs.read() {
+            Logs::Disk(wal) => wal.left().saturating_sub(self.config.log_segment() / RESERVED),
+            Logs::Memory { .. } => u64::MAX,
+        }
+    }
+
+    /// Whose state is stored of a group, if there is one.
+    ///
+    /// # Errors
+    /// `Corruption`, `Internal`.
+    pub(super) fn owner(&self, group: GroupId) -> Result<Option<ReplicaId>> {
+        let owner = self.engine.get(Family::Meta, &keys::replica(group))?;
+        owner.as_deref().map(parse_owner).transpose()
+    }
+
+    /// What all logs together take.
+    pub(super) fn log_weight(&self) -> Weight {
+        match &*self.logs.read() {
+            Logs::Disk(wal) => {
+                let usage = wal.usage();
+                Weight { bytes: usage.live_bytes, entries: usage.entries }
+            }
+            Logs::Memory { logs, .. } => {
+                let logs: Vec<_> = logs.lock().values().cloned().map(LogStore::memory).collect();
+                logs.iter().map(LogStore::weight).fold(Weight::default(), |sum, one| Weight {
+                    bytes: sum.bytes + one.bytes,
+                    entries: sum.entries + one.entries,
+                })
+            }
+        }
+    }
+
+    /// What log or state failed with for good, if one did: nothing is written any more until
+    /// [`reopen`](Storage::reopen).
+    pub(super) fn failure(&self) -> Option<Error> {
+        let log = match &*self.logs.read() {
+            Logs::Disk(wal) => wal.failure(),
+            Logs::Memory { .. } => None,
+        };
+        log.or_else(|| self.engine.failure())
+    }
+
+    /// Opens anew what has failed, from what is on disk. Groups whose state is damaged are dropped: each is
+    /// told, with the replica that it belongs to, before. Blocks.
+    ///
+    /// # Errors
+    /// `Unavailable` while anything of a replica is at work; what `damaged` fails with; else as [`open`](Storage::open). It can be tried again.
+    pub(super) fn reopen(
+        &self,
+        mut damaged: impl FnMut(GroupId, ReplicaId, Error) -> Result<()>,
+    ) -> Result<()> {
+        self.check_in_place()?;
+        self.staging.check_at_rest()?;
+        // A sector that cannot be read makes it fail again as soon as it is merged.
+        let again = self.reopened.lock().is_some_and(|when| when.elapsed() < AGAIN);
+        let failure = self.engine.failure();
+        if failure.is_some() {
+            self.staging.lost();
+        }
+        match failure {
+            // What is not open because opening failed has to be opened first.
+            Some(failure)
+                if (failure.kind() == Kind::Corruption || again) && self.engine.view().is_ok() =>
+            {
+                let stored = self.stored()?;
+                let groups: Vec<Ranges> =
+                    stored.iter().map(|(group, _)| keys::stored(*group)).collect();
+                self.engine.salvage(&groups, &mut |number, error| match stored.get(number) {
+                    Some((group, owner)) => damaged(*group, *owner, error),
+                    None => Err(Error::internal("a group was salvaged that was not asked for")),
+                })?;
+            }
+            Some(_) => {
+                self.engine.reopen()?;
+                // What was being installed meanwhile is lost as well.
+                self.staging.lost();
+                *self.reopened.lock() = Some(Instant::now());
+            }
+            None => {}
+        }
+        let failed = match &*self.logs.read() {
+            Logs::Disk(wal) if wal.failure().is_some() => wal.clone(),
+            _ => return Ok(()),
+        };
+        let Some(dir) = &self.directory else { return Ok(()) };
+        // It says once more what it failed with.
+        drop(failed.close());
+        // Nobody waits for the lock while the log is read back.
+        let opened = Wal::open(&dir.join(LOG), wal_options(&self.config, &self.log_sequence))?;
+        *self.logs.write() = Logs::Disk(opened);
+        Ok(())
+    }
+
+    /// Does away with what was kept of a damaged state, if anything was. Blocks as long as deleting files takes.
+    ///
+    /// # Errors
+    /// `Internal`.
+    pub(super) fn forget_damaged(&self) -> Result<()> {
+        // Engines that keep everything in memory as well have no such thing.
+        #[cfg(feature = "rocksdb")]
+        if let Some(dir) = &self.directory {
+            crate::engine::forget_damaged(&dir.join(STATE))?;
+        }
+        Ok(())
+    }
+
+    /// The groups that are stored, and whose replicas they are. Where the state is too damaged to say so, the log
+    /// does: the newest replica of each group is the one.
+    fn stored(&self) -> Result<Vec<(GroupId, ReplicaId)>> {
+        let told = keys::replicas(self.engine.view()?.as_ref()).and_then(|stored| {
+            stored.iter().map(|(group, owner)| Ok((*group, parse_owner(owner)?))).collect()
+        });
+        match (told, &*self.logs.read()) {
+            (Err(error), Logs::Disk(wal))
+                if error.kind() == Kind::Corruption || error.is_unreadable() =>
+            {
+                tracing::warn!(%error, "the state does not say whose it is");
+                // In order, so that the newest is the one that stays.
+                let newest = wal.tags().into_iter().map(|tag| (tag.group, tag.replica));
+                Ok(newest.collect::<BTreeMap<_, _>>().into_iter().collect())
+            }
+            (told, _) => told,
+        }
+    }
+
+    /// Ends the log although it has no room for what waits; [`close`](Storage::close) says so.
+    pub(super) fn end_log(&self) {
+        if let Logs::Disk(wal) = &*self.logs.read() {
+            wal.end();
+        }
+    }
+
+    /// Puts everything on disk and closes the log. Blocks.
+    pub(super) fn close(&self) -> Result<()> {
+        let closed = match &*self.logs.read() {
+            Logs::Disk(wal) => wal.close(),
+            Logs::Memory { .. } => Ok(()),
+        };
+        self.staging.settle(|| self.engine.flush()).and(closed)
+    }
+}
+
+fn parse_owner(stored: &[u8]) -> Result<ReplicaId> {
+    let bytes = stored.try_into().map_err(|_| {
+        Error::new(Kind::Corruption, "the stored replica id has the wrong length")
+            .with("bytes", stored.len())
+    })?;
+    Ok(ReplicaId(u64::from_le_bytes(bytes)))
+}
+
+fn wal_options(config: &StorageConfig, sequence: &Arc<AtomicU64>) -> wal::Options {
+    let usual = wal::Options::default();
+    let cache = usize::try_from(config.memory_limit / LOG_CACHE).unwrap_or(usize::MAX);
+    wal::Options {
+        segment_bytes: config.log_segment(),
+        garbage_bytes: config.log_budget / 2,
+        cache_bytes: usual.cache_bytes.min(cache),
+        sequence: sequence.clone(),
+        ..usual
+    }
+}
+
+#[cfg(feature = "rocksdb")]
+fn open_state(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn Engine>> {
+    use crate::engine::{BufferedEngine, DiskEngine, RocksOptions};
+    let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
+    let table_bytes = memory_limit / TABLE;
+    let options = RocksOptions {
+        memory_limit: memory_limit - 4 * table_bytes,
+        compaction_rate: config.compaction_rate,
+        max_open_files: (crate::types::os::reserved_descriptors() / 2).max(16),
+        ..RocksOptions::default()
+    };
+    Ok(Arc::new(BufferedEngine::new(DiskEngine::open(dir, options)?, table_bytes)?))
+}
+
+#[cfg(not(feature = "rocksdb"))]
+fn open_state(dir: &Path, _: &StorageConfig) -> Result<Arc<dyn Engine>> {
+    Ok(Arc::new(crate::engine::WholeEngine::open(dir)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::engine::Batch;
+    use crate::types::PartitionId;
+
+    #[test]
+    fn a_directory_is_used_by_one_at_a_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = Directory::lock(dir.path()).unwrap();
+        let error = Directory::lock(dir.path()).err().unwrap();
+        assert_eq!(error.kind(), Kind::InvalidArgument);
+        assert!(error.message().contains("in use by another process"));
+        drop(held);
+        assert!(Directory::lock(dir.path()).is_ok());
+    }
+
+    #[test]
+    fn a_lost_part_is_noticed() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = Directory::lock(dir.path()).unwrap();
+        fs::create_dir(dir.path().join(LOG)).unwrap();
+        let error = Storage::check(&held).unwrap_err();
+        assert_eq!(error.kind(), Kind::Corruption);
+        assert!(error.message().contains("state"));
+        fs::create_dir(dir.path().join(STATE)).unwrap();
+        let error = Storage::check(&held).unwrap_err();
+        assert_eq!(error.kind(), Kind::Corruption, "an empty log is none");
+        assert!(error.message().contains("lost its log"), "{error}");
+        fs::remove_dir(dir.path().join(STATE)).unwrap();
+        drop(Storage::open(Some(dir.path()), &StorageConfig::default(), 1).unwrap());
+        Storage::check(&held).unwrap();
+    }
+
+    #[test]
+    fn nothing_is_opened_anew_behind_the_back_of_who_is_at_work() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = Storage::open(Some(dir.path()), &StorageConfig::default(), 1).unwrap();
+        let hold = storage.staging.hold(GroupId::Partition(PartitionId(3))).unwrap();
+        let refused = storage.reopen(|_, _, _| Ok(())).unwrap_err();
+        assert_eq!(refused.kind(), Kind::Unavailable, "{refused}");
+        drop(hold);
+        storage.reopen(|_, _, _| Ok(())).unwrap();
+        storage.close().unwrap();
+    }
+
+    #[test]
+    fn the_log_tells_whose_a_damaged_state_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = Storage::open(Some(dir.path()), &StorageConfig::default(), 1).unwrap();
+        let group = GroupId::Partition(PartitionId(3));
+        let Logs::Disk(wal) = &*storage.logs.read() else { panic!("no log on disk") };
+        for replica in [7, 9, 8].map(ReplicaId) {
+            let log = wal.log(Tag { group, replica }).unwrap();
+            log.save_vote(Bytes::from_static(b"vote"), Box::new(Result::unwrap));
+        }
+        let own = |bytes: &'static [u8]| {
+            let mut batch = Batch::default();
+            batch.put(Family::Meta, keys::replica(group), Bytes::from_static(bytes));
+            storage.engine.write(&batch).unwrap();
+        };
+        own(&[5, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(storage.stored().unwrap(), [(group, ReplicaId(5))]);
+        own(b"damaged");
+        assert_eq!(storage.stored().unwrap(), [(group, ReplicaId(9))]);
+        storage.close().unwrap();
+    }
+
+    #[test]
+    fn a_file_is_no_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        fs::write(&path, b"x").unwrap();
+        assert_eq!(Directory::lock(&path).err().unwrap().kind(), Kind::InvalidArgument);
+    }
+}

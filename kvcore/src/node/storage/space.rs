@@ -1,0 +1,257 @@
+//! How much room the disk has, and what is held back for when it has none.
+//!
+//! A full disk is met in two steps. When little is left the node takes no more writes of its own and has
+//! others lead, while it still follows: that is [`Level::Low`]. To clear up it needs room itself (tables
+//! are written out, logs trimmed, files merged), so a part of the disk is held back all the time, in a
+//! file of nothing, and given back at that moment. When not even the log gets its next segment, it
+//! stops following as well: [`Level::Out`]. Reads go on in either case. As soon as there is room again
+//! for what is held back and some more, it is held back again, and the node takes writes.
+
+use std::cell::Cell;
+use std::fs::{self, File};
+use std::io::Read;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::io::Errno;
+use tokio::sync::watch;
+
+use super::Storage;
+use crate::types::config::StorageConfig;
+use crate::types::os::private_file;
+use crate::types::{Error, Kind, Result};
+
+/// The file of what is held back.
+pub(crate) const RESERVE: &str = "reserve";
+/// What is held back is no more than one in so many bytes of the file system.
+const SHARE: u64 = 16;
+/// Room is low when less is free than one in so many bytes of what is held back.
+const LOW: u64 = 4;
+
+/// How much room there is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Level {
+    /// Enough.
+    Plenty,
+    /// No more writes of the node's own.
+    Low,
+    /// Nothing more at all.
+    Out,
+}
+
+/// The room there is, now and as it changes.
+#[derive(Clone)]
+pub(crate) struct Space {
+    level: watch::Receiver<Level>,
+    room: watch::Receiver<Option<u64>>,
+}
+
+impl Space {
+    /// The room there is.
+    pub(crate) fn level(&self) -> Level {
+        *self.level.borrow()
+    }
+
+    /// What is free on the disk beyond what is held back, in bytes; None for a node in memory, or if the file
+    /// system does not say.
+    pub(crate) fn room(&self) -> Option<u64> {
+        *self.room.borrow()
+    }
+
+    /// Checks that a write can be taken; one that removes something may make room, and is taken as long
+    /// as it can be written down.
+    ///
+    /// # Errors
+    /// `StorageFull`.
+    pub(crate) fn admit(&self, removes: bool) -> Result<()> {
+        match self.level() {
+            Level::Plenty => Ok(()),
+            Level::Low if removes => Ok(()),
+            Level::Low | Level::Out => {
+                Err(Error::new(Kind::StorageFull, "the disk of the partition's leader is full"))
+            }
+        }
+    }
+}
+
+/// Looks after the room on the disk of one node. Only the disk monitor polls it.
+pub(crate) struct Keeper {
+    reserve: Option<Reserve>,
+    level: watch::Sender<Level>,
+    room: watch::Sender<Option<u64>>,
+    /// Whether the file system did not say how much room there is when it was last asked.
+    silent: bool,
+}
+
+/// What is held back.
+struct Reserve {
+    path: PathBuf,
+    wanted: u64,
+    /// Whether allocation has no effect here. Then `wanted` bytes are kept free instead.
+    unallocatable: Cell<bool>,
+}
+
+/// Gives back what is held back for a data directory, if its disk is too full to open what is there.
+///
+/// # Errors
+/// `Internal` if the file system does not say how large it is.
+pub(crate) fn make_room(dir: &Path, config: &StorageConfig) -> Result<()> {
+    Reserve::of(dir, config)?.look_before_opening()
+}
+
+impl Keeper {
+    /// For a node with that storage; one in memory has all the room it wants.
+    ///
+    /// # Errors
+    /// `Internal` if the file system does not say how large it is.
+    pub(crate) fn new(storage: &Storage) -> Result<(Keeper, Space)> {
+        let reserve = match storage.directory() {
+            None => None,
+            Some(dir) => Some(Reserve::of(dir, storage.config())?),
+        };
+        let (sender, level) = watch::channel(Level::Plenty);
+        let (of_room, room) = watch::channel(None);
+        let mut keeper = Keeper { reserve, level: sender, room: of_room, silent: false };
+        keeper.look(false);
+        Ok((keeper, Space { level, room }))
+    }
+
+    /// Looks at the room there is. Blocks, for as long as it takes to allocate the reserve.
+    pub(crate) fn look(&mut self, log_is_full: bool) {
+        let Some(reserve) = &self.reserve else { return };
+        let level = match reserve.look() {
+            Ok(level) if log_is_full => level.max(Level::Out),
+            Ok(level) => level,
+            Err(error) => {
+                if !std::mem::replace(&mut self.silent, true) {
+                    tracing::warn!(%error, "the room on the disk is not known");
+                }
+                return;
+            }
+        };
+        self.silent = false;
+        self.room.send_replace(reserve.room().ok());
+        self.level.send_if_modified(|known| {
+            let changed = *known != level;
+            if changed && level == Level::Plenty {
+                tracing::info!("the disk has room again: writes are taken");
+            } else if changed {
+                tracing::warn!(?level, "the disk is full: no writes are taken");
+            }
+            *known = level;
+            changed
+        });
+    }
+}
+
+impl Reserve {
+    fn of(dir: &Path, config: &StorageConfig) -> Result<Reserve> {
+        let (_, size) = room(dir)?;
+        Ok(Reserve {
+            path: dir.join(RESERVE),
+            wanted: config.disk_reserve.min(size / SHARE),
+            unallocatable: Cell::default(),
+        })
+    }
+
+    fn look_before_opening(&self) -> Result<()> {
+        let (free, _) = room(self.path.parent().unwrap_or(Path::new(".")))?;
+        if free > self.wanted / LOW { Ok(()) } else { release(&self.path) }
+    }
+
+    fn look(&self) -> Result<Level> {
+        let dir = self.path.parent().unwrap_or(Path::new("."));
+        let (free, _) = room(dir)?;
+        let held = held(&self.path)?;
+        let low = self.wanted / LOW;
+        if held >= self.wanted {
+            if free > low {
+                return Ok(Level::Plenty);
+            }
+            // Now it is needed. It may be gone already if somebody cleared up by hand.
+            release(&self.path)?;
+            return Ok(Level::Low);
+        }
+        // With some room to spare, so that it does not go to and fro.
+        if free + held > self.wanted.saturating_add(2 * low)
+            && (self.unallocatable.get() || self.hold_back()?)
+        {
+            return Ok(Level::Plenty);
+        }
+        release(&self.path)?;
+        Ok(Level::Low)
+    }
+
+    /// What is free beyond the reserve, whether or not that is held back just now.
+    fn room(&self) -> Result<u64> {
+        let (free, _) = room(self.path.parent().unwrap_or(Path::new(".")))?;
+        let lacking = self.wanted.saturating_sub(held(&self.path)?);
+        Ok(free.saturating_sub(lacking))
+    }
+
+    /// Allocates the reserve; whether it could be had.
+    fn hold_back(&self) -> Result<bool> {
+        let at_path = |error: std::io::Error| Error::from(error).with("file", self.path.display());
+        if self.path.symlink_metadata().is_ok() && !is_reserve(&self.path) {
+            return Ok(true);
+        }
+        let file = private_file().open(&self.path).map_err(at_path)?;
+        match fallocate(&file, FallocateFlags::empty(), 0, self.wanted) {
+            Ok(()) if held(&self.path)? >= self.wanted => Ok(true),
+            // Copy-on-write file systems may report success and leave the file sparse.
+            Ok(()) | Err(Errno::OPNOTSUPP) => {
+                self.unallocatable.set(true);
+                release(&self.path).map(|()| true)
+            }
+            Err(error) => {
+                release(&self.path)?;
+                let error = at_path(error.into());
+                if error.kind() == Kind::StorageFull { Ok(false) } else { Err(error) }
+            }
+        }
+    }
+}
+
+/// What is free for this process, and the size of the file system, in bytes.
+fn room(dir: &Path) -> Result<(u64, u64)> {
+    let stat = statvfs(dir).map_err(std::io::Error::from);
+    let stat = stat.map_err(|error| Error::from(error).with("directory", dir.display()))?;
+    Ok((stat.f_bavail.saturating_mul(stat.f_frsize), stat.f_blocks.saturating_mul(stat.f_frsize)))
+}
+
+fn held(path: &Path) -> Result<u64> {
+    match fs::metadata(path) {
+        // A copied or restored file may be sparse.
+        Ok(metadata) => Ok(metadata.len().min(metadata.blocks().saturating_mul(512))),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(0),
+        Err(error) => Err(Error::from(error).with("file", path.display())),
+    }
+}
+
+/// Whether this is a reserve file, a regular file that starts with zeroes, and not a user's file of that name.
+pub(crate) fn is_reserve(path: &Path) -> bool {
+    let mut head = Vec::new();
+    path.symlink_metadata().is_ok_and(|found| found.is_file())
+        && File::open(path).is_ok_and(|file| {
+            // An unreadable sector is no evidence of foreign content.
+            drop(file.take(64 * 1024).read_to_end(&mut head));
+            head.iter().all(|byte| *byte == 0)
+        })
+}
+
+fn release(path: &Path) -> Result<()> {
+    if !is_reserve(path) {
+        return Ok(());
+    }
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(Error::from(error).with("file", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+#[path = "space_test.rs"]
+mod tests;
