@@ -7,12 +7,12 @@ use futures::channel::mpsc;
 use futures::{FutureExt, StreamExt, stream};
 use prost::Message;
 
-use super::activity::Activity;
 use super::handler::{Caller, Handler};
-use super::hello::{Identity, receive};
+use super::link::activity::Activity;
+use super::link::handshake::{Identity, receive};
+use super::link::inbound::{Budgets, Serving};
 use super::link::{Link, run};
 use super::message::{Frame, Packet, frame};
-use super::serving::{Budgets, Serving};
 use crate::types::{Error, Kind, Result};
 
 /// Bytes that may wait to be sent, and those of requests being handled.

@@ -33,27 +33,19 @@
 //! `grpc` is the only place that knows what a link travels on, and [`message`] and [`convert`] are the
 //! only ones that know how it is written down.
 
-mod activity;
-mod calls;
 pub mod convert;
-mod front;
 #[doc(hidden)]
 pub mod fuzzing;
+mod gateway;
 mod grpc;
 mod handler;
-mod hello;
-mod incarnations;
 mod link;
 pub mod message;
-mod peer;
 mod pool;
-mod queue;
-mod serving;
-mod slots;
 
-pub use front::{Call, Front, Reply};
+pub use gateway::{Call, Front, Reply};
 pub use handler::{Answer, Caller, Handler};
-pub use hello::{Identity, Probed};
-pub use incarnations::{Incarnations, PeerRecord, Rejection};
-pub use peer::Peer;
+pub use link::handshake::{Identity, Probed};
 pub use pool::Pool;
+pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
+pub use pool::peer::Peer;

@@ -1,64 +1,231 @@
-//! Limits on accepted connections, so that clients cannot use up the descriptors that storage and peers need.
+//! What every plain call passes: before its request is read, and when it is answered.
 //!
-//! The kernel hands out the lowest free descriptor. A socket whose number is among the highest therefore shows that all
-//! others are taken, by this node or by its host process. Such a connection is *excess*: it stays only if a node made it.
+//! A call takes room of the budget of all plain calls, first for itself, then for its request as soon as that says how
+//! long it is. It is answered in time, with an error that says what it is; so are requests that cannot be read.
 
-use std::os::fd::RawFd;
+use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use bytes::Bytes;
+use futures::Stream;
+use futures::future::BoxFuture;
+use tokio::time::{Instant, Sleep};
+use tonic::body::Body;
+use tonic::codegen::{Body as _, Service, http};
+use tonic::service::{AxumBody, Routes};
+use tonic::{Code, Status};
 
-use crate::types::os::{descriptor_limit, reserved_descriptors};
-use crate::types::{Error, Kind, Result};
+use super::sending::{Encoded, Sending};
+use super::status::status;
+use crate::rpc::gateway::Call;
+use crate::types::{Budget, Error, Kind, Result, Room, limits};
 
-/// Connections that one listener holds, besides the excess ones.
-const CONNECTIONS: usize = 4096;
-/// Connections that are accepted however many descriptors the host process uses.
-const GUARANTEED: usize = 16;
+/// How long a call may take that does not say so itself.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest that a call may say.
+const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+/// An answer is there so much before the caller gives up, or a tenth of his time if that is less: else all he gets is
+/// what his own library, or tonic, says at the end of it.
+const SPARE: Duration = Duration::from_millis(100);
+/// About what a call takes beside its request and answer, in bytes.
+const CALL: usize = 4 * 1024;
+/// What stands before a message: whether it is compressed, and its length.
+const PREFIX: usize = 5;
+/// How long a request may stop coming.
+const STALLED: Duration = Duration::from_secs(10);
 
-/// The connection slots of one listener.
-pub(super) struct Admission {
-    regular: Arc<Semaphore>,
-    excess: Arc<Semaphore>,
+/// All services of a server, and before the plain ones what their calls pass.
+#[derive(Clone)]
+pub(super) struct Gate {
+    routes: Routes,
+    /// None if there are no plain services.
+    budget: Option<Budget>,
 }
 
-/// The slot of one connection.
-pub(super) struct Slot {
-    permit: Mutex<Option<OwnedSemaphorePermit>>,
-    excess: bool,
+impl Gate {
+    /// A gate before all services, of which plain calls may hold so much together.
+    pub(super) fn new(routes: Routes, budget: Option<Budget>) -> Gate {
+        Gate { routes: routes.prepare(), budget }
+    }
 }
 
-impl Admission {
-    pub(super) fn new() -> Admission {
-        let excess = Semaphore::new(reserved_descriptors() as usize / 8);
-        Admission { regular: Arc::new(Semaphore::new(CONNECTIONS)), excess: Arc::new(excess) }
+impl Service<http::Request<Body>> for Gate {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Service::<http::Request<Body>>::poll_ready(&mut self.routes, context)
     }
 
-    /// A slot for an accepted socket; `None` if it must be closed at once.
-    pub(super) fn admit(&self, socket: RawFd) -> Option<Slot> {
-        let allowed = socket.unsigned_abs()
-            < descriptor_limit().saturating_sub(reserved_descriptors())
-            || self.regular.available_permits() > CONNECTIONS - GUARANTEED;
-        let excess = !allowed || self.regular.available_permits() == 0;
-        let permit =
-            if excess { &self.excess } else { &self.regular }.clone().try_acquire_owned().ok()?;
-        Some(Slot { permit: Mutex::new(Some(permit)), excess })
+    // Tonic's own deadline begins when this returns, so that ours is never the later one.
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let budget = self.budget.as_ref().filter(|_| is_ours(request.uri().path()));
+        let Some(budget) = budget else {
+            let answer = self.routes.call(request);
+            return Box::pin(async move { answer.await.map(of_link) });
+        };
+        let room = match budget.take(CALL) {
+            Ok(room) => Arc::new(room),
+            Err(error) => return Box::pin(std::future::ready(Ok(status(&error).into_http()))),
+        };
+        let (deadline, end, said) = deadline(request.headers());
+        request.extensions_mut().insert(Call { deadline, said, room: Arc::clone(&room) });
+        let held = Arc::clone(&room);
+        let request = request.map(|body| AxumBody::from_stream(Receiving::new(body, room)));
+        let answer = self.routes.call(request);
+        Box::pin(async move {
+            Ok(match tokio::time::timeout_at(end, answer).await {
+                Ok(Ok(response)) => explained(response).map(|body| Sending::body(body, held)),
+                Err(_) => status(&late()).into_http(),
+            })
+        })
     }
 }
 
-impl Slot {
-    /// # Errors
-    /// `Overloaded` if a client may not keep this connection.
-    pub(super) fn check_client(&self) -> Result<()> {
-        if !self.excess {
-            return Ok(());
+/// Whether it is a plain call to a service of ours: one request, counted and answered in time.
+fn is_ours(path: &str) -> bool {
+    ["/distkv.v1.Kv/", "/distkv.v1.Cluster/"].iter().any(|service| path.starts_with(service))
+}
+
+/// Gives the bytes of a link the room that its packets have; of any other answer, nothing.
+fn of_link(mut response: http::Response<Body>) -> http::Response<Body> {
+    match response.extensions_mut().remove::<Encoded>() {
+        Some(encoded) => response.map(|body| Sending::body(body, encoded)),
+        None => response,
+    }
+}
+
+/// Until when a call is worked on, until when it is answered at the latest, and whether the caller has said so.
+fn deadline(headers: &http::HeaderMap) -> (Instant, Instant, bool) {
+    let now = Instant::now();
+    let (time, spare, said) = match said(headers) {
+        None => (TIMEOUT, SPARE, false),
+        Some(time) => {
+            let spare = (time / 10).min(SPARE);
+            (time.saturating_sub(spare), spare, true)
         }
-        Err(Error::new(Kind::Overloaded, "the node has too many connections; close idle clients or raise its limit on open files").with("open_files_limit", descriptor_limit()).with("connection_limit", CONNECTIONS))
+    };
+    (now + time, now + time + spare / 2, said)
+}
+
+/// How long the caller waits: the header `grpc-timeout`, a number and a unit (gRPC over HTTP2, "Requests").
+fn said(headers: &http::HeaderMap) -> Option<Duration> {
+    let said = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (number, unit) = said.split_at_checked(said.len().checked_sub(1)?)?;
+    let number = number.parse::<u32>().ok()?;
+    let unit = match unit {
+        "H" => Duration::from_secs(3600),
+        "M" => Duration::from_secs(60),
+        "S" => Duration::from_secs(1),
+        "m" => Duration::from_millis(1),
+        "u" => Duration::from_micros(1),
+        "n" => Duration::from_nanos(1),
+        _ => return None,
+    };
+    Some(unit.saturating_mul(number).min(LONGEST))
+}
+
+fn late() -> Error {
+    Error::new(Kind::Timeout, "the call was not answered in time")
+}
+
+/// What tonic refuses by itself is a request that it cannot read; its caller is told as for any other error.
+fn explained(response: http::Response<Body>) -> http::Response<Body> {
+    let headers = response.headers();
+    if !headers.contains_key("grpc-status") || headers.contains_key("grpc-status-details-bin") {
+        return response;
+    }
+    let Some(refusal) = Status::from_header_map(headers) else { return response };
+    let (kind, what) = match refusal.code() {
+        Code::Ok => return response,
+        Code::Unimplemented => (Kind::Unsupported, "a call that is not known here"),
+        Code::OutOfRange => (Kind::TooLarge, "the request is too large"),
+        _ => (Kind::InvalidArgument, "the request cannot be read"),
+    };
+    let error = match refusal.message() {
+        "" => Error::new(kind, what),
+        said => Error::new(kind, what).because(said),
+    };
+    status(&error).into_http()
+}
+
+/// The body of a request, which takes room for its message.
+struct Receiving {
+    body: Body,
+    room: Arc<Room>,
+    prefix: [u8; PREFIX],
+    /// How much has come, and how much is to come as far as is known.
+    came: usize,
+    whole: usize,
+    /// Runs while nothing comes.
+    idle: Option<Pin<Box<Sleep>>>,
+}
+
+impl Receiving {
+    fn new(body: Body, room: Arc<Room>) -> Receiving {
+        Receiving { body, room, prefix: [0; PREFIX], came: 0, whole: usize::MAX, idle: None }
     }
 
-    /// Frees an excess slot for the next handshake, once its connection has turned out to be a node's.
-    pub(super) fn greeted(&self) {
-        self.permit.lock().take_if(|_| self.excess);
+    /// Takes note of what has come.
+    fn note(&mut self, data: &[u8]) -> Result<()> {
+        let before = self.came;
+        self.came += data.len();
+        if before < PREFIX {
+            for (place, byte) in self.prefix.iter_mut().skip(before).zip(data) {
+                *place = *byte;
+            }
+            if self.came >= PREFIX {
+                let [_, length @ ..] = self.prefix;
+                let bytes = u32::from_be_bytes(length) as usize;
+                if bytes > limits::MESSAGE_BYTES {
+                    return Err(Error::new(Kind::TooLarge, "the request is too large")
+                        .with("bytes", bytes)
+                        .with("limit", limits::MESSAGE_BYTES));
+                }
+                self.room.grow(bytes)?;
+                self.whole = PREFIX + bytes;
+            }
+        }
+        if self.came > self.whole {
+            return Err(Error::new(Kind::InvalidArgument, "more than one message in a request"));
+        }
+        Ok(())
     }
 }
+
+impl Stream for Receiving {
+    type Item = Result<Bytes, Status>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        loop {
+            match Pin::new(&mut this.body).poll_frame(context) {
+                Poll::Ready(Some(Ok(frame))) => {
+                    this.idle = None;
+                    // Nothing is expected behind the message.
+                    let Ok(data) = frame.into_data() else { continue };
+                    let noted = this.note(&data).map_err(|error| status(&error));
+                    return Poll::Ready(Some(noted.map(|()| data)));
+                }
+                Poll::Ready(Some(Err(lost))) => return Poll::Ready(Some(Err(lost))),
+                Poll::Ready(None) => return Poll::Ready(None),
+                Poll::Pending => {
+                    let idle =
+                        this.idle.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALLED)));
+                    ready!(idle.as_mut().poll(context));
+                    let error = Error::new(Kind::Unavailable, "the request has stopped coming")
+                        .with("waited_ms", STALLED.as_millis());
+                    return Poll::Ready(Some(Err(status(&error))));
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "admission_test.rs"]
+mod tests;

@@ -10,11 +10,11 @@ use hyper_util::rt::TokioExecutor;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
-use super::names::Names;
-use super::pings::{PING, PING_ANSWER, Pings};
+use super::dns::Names;
+use super::keepalive::{PING, PING_ANSWER, Pings};
 use super::sending::{Encoded, Sending, packets};
 use super::{HTTP_FRAME, Incoming, Outgoing, PACKET};
-use crate::rpc::activity::Activity;
+use crate::rpc::link::activity::Activity;
 use crate::rpc::message::peer_client::PeerClient;
 use crate::types::config::check_address;
 use crate::types::{Error, Kind, Result};

@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 
-use super::admission::Slot;
-use crate::rpc::activity::{Active, Activity};
+use super::connection_limit::Slot;
+use crate::rpc::link::activity::{Active, Activity};
 use crate::types::Result;
 
 /// How long whoever connects may take until the hello is said.

@@ -10,23 +10,23 @@
 use futures::channel::mpsc;
 use futures::stream::BoxStream;
 
+use super::link::send_queue::Parcel;
 use super::message::Packet;
-use super::queue::Parcel;
 use crate::types::{Result, limits};
 
 mod admission;
 pub(super) mod client;
 mod connection;
-mod gate;
-mod names;
-mod pings;
-mod plain;
+mod connection_limit;
+mod dns;
+mod keepalive;
 mod sending;
 pub(super) mod server;
+mod services;
 mod status;
 
 pub(super) use connection::Door;
-pub(super) use names::Names;
+pub(super) use dns::Names;
 
 /// Packets to the other side. It takes the next one when the last has been taken off it.
 pub(super) type Outgoing = mpsc::Sender<Parcel>;

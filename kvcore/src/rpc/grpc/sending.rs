@@ -15,9 +15,9 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::Outgoing;
+use crate::rpc::link::inbound::Held;
+use crate::rpc::link::send_queue::Parcel;
 use crate::rpc::message::Packet;
-use crate::rpc::queue::Parcel;
-use crate::rpc::serving::Held;
 use crate::types::Room;
 
 /// Where a piece gets from what it holds.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures::future::{self, Either};
 
-use super::handler::{Caller, Handler, answer};
-use super::message::{reply, request};
-use super::pool::Inner;
+use super::Inner;
 use super::slots::Target;
+use crate::rpc::handler::{Caller, Handler, answer};
+use crate::rpc::message::{reply, request};
 use crate::types::{NodeId, Result};
 
 /// One process to call: a node by its id, whoever answers at an address, or this process itself.

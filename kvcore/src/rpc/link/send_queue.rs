@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::Notify;
 
-use super::message::{Frame, Packet, reply, request};
-use super::serving::Held;
+use super::inbound::Held;
+use crate::rpc::message::{Frame, Packet, reply, request};
 
 /// The most urgent frames that may wait, in bytes: room for the failure of every call that may be open.
 const URGENT: usize = 8 * 1024 * 1024;
@@ -19,7 +19,7 @@ const AHEAD: usize = 4;
 
 /// How urgent a frame is. Frames of one lane stay in order; a lane goes before the ones after it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Lane {
+pub(crate) enum Lane {
     /// Elections, signs of life and failures: small, and of no use when late.
     Urgent,
     /// Appends (all of them, so that an empty one never overtakes a filled one) and what else nodes need from each
@@ -31,7 +31,7 @@ pub(super) enum Lane {
 
 impl Lane {
     /// The lane of a request.
-    pub(super) fn of_request(request: &request::Body) -> Lane {
+    pub(crate) fn of_request(request: &request::Body) -> Lane {
         match request {
             request::Body::AskVote(_)
             | request::Body::HandOver(_)
@@ -43,7 +43,7 @@ impl Lane {
     }
 
     /// The lane of a reply.
-    pub(super) fn of_reply(reply: &reply::Body) -> Lane {
+    pub(crate) fn of_reply(reply: &reply::Body) -> Lane {
         match reply {
             reply::Body::Voted(_)
             | reply::Body::HandedOver(_)
@@ -57,7 +57,7 @@ impl Lane {
 
 /// Why a link takes no more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Refusal {
+pub(crate) enum Refusal {
     /// It holds too much already.
     Full,
     /// It has ended.
@@ -66,9 +66,9 @@ pub(super) enum Refusal {
 
 /// What is sent at once, and what it holds until it has left this process.
 #[derive(Default, Debug)]
-pub(super) struct Parcel {
-    pub(super) packet: Packet,
-    pub(super) held: Vec<Held>,
+pub(crate) struct Parcel {
+    pub(crate) packet: Packet,
+    pub(crate) held: Vec<Held>,
 }
 
 impl From<Packet> for Parcel {
@@ -101,7 +101,7 @@ struct State {
 }
 
 /// The queue. Any task may push; one task, the writer, takes.
-pub(super) struct Queue {
+pub(crate) struct Queue {
     state: Mutex<State>,
     changed: Notify,
     limit: usize,
@@ -109,18 +109,18 @@ pub(super) struct Queue {
 
 impl Queue {
     /// An empty queue for up to `limit` bytes of nodes, and as many of clients.
-    pub(super) fn new(limit: usize) -> Queue {
+    pub(crate) fn new(limit: usize) -> Queue {
         Queue { state: Mutex::new(State::default()), changed: Notify::new(), limit }
     }
 
     /// The most bytes that may wait in one lane.
-    pub(super) fn limit(&self) -> usize {
+    pub(crate) fn limit(&self) -> usize {
         self.limit
     }
 
     /// Puts a frame at the end of its lane, with what it holds until it is sent. An empty lane takes any
     /// frame.
-    pub(super) fn push(&self, lane: Lane, frame: Frame, held: Option<Held>) -> Result<(), Refusal> {
+    pub(crate) fn push(&self, lane: Lane, frame: Frame, held: Option<Held>) -> Result<(), Refusal> {
         let bytes = frame.encoded_len() + OVERHEAD;
         let limit = match lane {
             Lane::Urgent => URGENT,
@@ -143,7 +143,7 @@ impl Queue {
 
     /// Takes what is there, up to `most` bytes or one frame, as soon as there is something. Frames
     /// that are no longer `wanted` are dropped. Nothing once the queue is closed.
-    pub(super) async fn take(
+    pub(crate) async fn take(
         &self,
         most: usize,
         mut wanted: impl FnMut(&Frame) -> bool,
@@ -167,7 +167,7 @@ impl Queue {
     }
 
     /// Drops all that waits and refuses what comes.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         let dropped = {
             let mut state = self.state.lock();
             std::mem::replace(&mut *state, State { closed: true, ..State::default() })

@@ -583,7 +583,7 @@ async fn what_nobody_waits_for_any_more_is_given_up_on_the_other_side() {
     kept.await.unwrap().unwrap();
 }
 
-#[path = "room_test.rs"]
+#[path = "quota_test.rs"]
 mod room;
 
 #[path = "loss_test.rs"]

@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::message::reply;
-use super::queue::Refusal;
+use super::send_queue::Refusal;
+use crate::rpc::message::reply;
 use crate::types::{Error, Kind, Result};
 
 /// Calls one link may have open at once. The answering side holds fewer (see `serving`).
-pub(super) const OPEN_CALLS: usize = 16 * 1024;
+pub(crate) const OPEN_CALLS: usize = 16 * 1024;
 
 struct Waiting {
     answer: oneshot::Sender<Result<reply::Body>>,
@@ -27,7 +27,7 @@ struct State {
 
 /// What is known of a call that its caller gave up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Abandoned {
+pub(crate) enum Abandoned {
     /// It never left this process, and it will not.
     Unsent,
     /// It may have arrived.
@@ -38,11 +38,11 @@ pub(super) enum Abandoned {
 
 /// The open calls, by number.
 #[derive(Default)]
-pub(super) struct Calls(Mutex<State>);
+pub(crate) struct Calls(Mutex<State>);
 
 impl Calls {
     /// Opens a call. Its number is larger than that of any call before.
-    pub(super) fn open(&self) -> Result<(u64, oneshot::Receiver<Result<reply::Body>>), Refusal> {
+    pub(crate) fn open(&self) -> Result<(u64, oneshot::Receiver<Result<reply::Body>>), Refusal> {
         let mut state = self.0.lock();
         if state.ended {
             return Err(Refusal::Closed);
@@ -58,7 +58,7 @@ impl Calls {
     }
 
     /// Notes that the request is about to leave. False if nobody waits for its answer any more.
-    pub(super) fn leaving(&self, call: u64) -> bool {
+    pub(crate) fn leaving(&self, call: u64) -> bool {
         match self.0.lock().waiting.get_mut(&call) {
             Some(waiting) => {
                 waiting.sent = true;
@@ -69,7 +69,7 @@ impl Calls {
     }
 
     /// Hands the answer to the caller, if there still is one.
-    pub(super) fn answer(&self, call: u64, answer: Result<reply::Body>) {
+    pub(crate) fn answer(&self, call: u64, answer: Result<reply::Body>) {
         let waiting = self.0.lock().waiting.remove(&call);
         if let Some(waiting) = waiting {
             // The caller may have gone in the same moment; then nobody is there to be told.
@@ -78,7 +78,7 @@ impl Calls {
     }
 
     /// Forgets a call.
-    pub(super) fn abandon(&self, call: u64) -> Abandoned {
+    pub(crate) fn abandon(&self, call: u64) -> Abandoned {
         match self.0.lock().waiting.remove(&call) {
             Some(Waiting { sent: true, .. }) => Abandoned::Sent,
             Some(Waiting { sent: false, .. }) => Abandoned::Unsent,
@@ -88,7 +88,7 @@ impl Calls {
 
     /// Ends every call and refuses new ones: `unsent` makes the error of those that have not left,
     /// all others end with `Timeout`, since nobody can tell what became of them.
-    pub(super) fn end(&self, unsent: impl Fn() -> Error) {
+    pub(crate) fn end(&self, unsent: impl Fn() -> Error) {
         let waiting = {
             let mut state = self.0.lock();
             state.ended = true;

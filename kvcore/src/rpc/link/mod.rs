@@ -1,6 +1,12 @@
 //! One live stream between two processes. It knows nothing of what carries it: a sink and a stream
 //! of packets are enough.
 
+pub(super) mod activity;
+pub(super) mod handshake;
+pub(super) mod inbound;
+pub(super) mod pending;
+pub(super) mod send_queue;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,13 +15,13 @@ use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::activity::{Active, Activity};
-use super::calls::{Abandoned, Calls, OPEN_CALLS};
+use self::activity::{Active, Activity};
+use self::inbound::{Permit, Serving};
+use self::pending::{Abandoned, Calls, OPEN_CALLS};
+use self::send_queue::{Lane, Parcel, Queue, Refusal};
 use super::convert;
 use super::handler::Caller;
 use super::message::{Cancel, Frame, Packet, Reply, Request, frame, reply, request};
-use super::queue::{Lane, Parcel, Queue, Refusal};
-use super::serving::{Permit, Serving};
 use crate::types::{Error, Kind, NodeId, Result, limits};
 
 /// About the most that is put into one packet; a larger frame goes alone.
@@ -374,5 +380,5 @@ where
 }
 
 #[cfg(test)]
-#[path = "link_test.rs"]
+#[path = "mod_test.rs"]
 mod tests;

@@ -2,10 +2,10 @@
 
 use futures::{Sink, SinkExt, Stream, StreamExt};
 
-use super::convert;
-use super::handler::Caller;
-use super::message::{Frame, Hello, Packet, frame};
-use super::queue::Parcel;
+use super::send_queue::Parcel;
+use crate::rpc::convert;
+use crate::rpc::handler::Caller;
+use crate::rpc::message::{Frame, Hello, Packet, frame};
 use crate::types::config::check_address;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
@@ -41,7 +41,7 @@ pub struct Probed {
 
 impl Identity {
     /// What to send over a link, one for snapshots only if `bulk`, at that time of the wall clock.
-    pub(super) fn hello(&self, bulk: bool, time_ms: u64) -> Hello {
+    pub(crate) fn hello(&self, bulk: bool, time_ms: u64) -> Hello {
         Hello {
             protocol: PROTOCOL,
             cluster: convert::cluster_bytes(self.cluster),
@@ -59,7 +59,7 @@ impl Identity {
     /// # Errors
     /// `Unsupported` for another protocol, `WrongCluster` for another cluster, `InvalidArgument` for
     /// an address or an id that makes no sense, `Unavailable` for a node whose clock differs too much.
-    pub(super) fn admit(&self, theirs: Hello, time_ms: u64) -> Result<Caller> {
+    pub(crate) fn admit(&self, theirs: Hello, time_ms: u64) -> Result<Caller> {
         if theirs.protocol != PROTOCOL {
             return Err(Error::new(Kind::Unsupported, "the other side speaks another protocol")
                 .with("theirs", theirs.protocol)
@@ -96,7 +96,7 @@ impl Identity {
 }
 
 /// Sends one frame, in a packet of its own.
-pub(super) async fn send<O>(outgoing: &mut O, body: frame::Body) -> Result<()>
+pub(crate) async fn send<O>(outgoing: &mut O, body: frame::Body) -> Result<()>
 where
     O: Sink<Parcel> + Unpin,
 {
@@ -111,7 +111,7 @@ where
 ///
 /// # Errors
 /// What the other side refused us with; `Unavailable` if the stream ends or holds something else.
-pub(super) async fn receive<I>(incoming: &mut I) -> Result<Hello>
+pub(crate) async fn receive<I>(incoming: &mut I) -> Result<Hello>
 where
     I: Stream<Item = Result<Packet>> + Unpin,
 {

@@ -10,10 +10,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::activity::Active;
-use super::convert;
-use super::handler::{Caller, Handler, answer};
-use super::link::{LONGEST_WAIT, Link};
-use super::message::{Execute, Request, execute, request};
+use super::{LONGEST_WAIT, Link};
+use crate::rpc::convert;
+use crate::rpc::handler::{Caller, Handler, answer};
+use crate::rpc::message::{Execute, Request, execute, request};
 use crate::types::{Budget, Error, Kind, Result, Room};
 
 /// Requests of each class that one link may have handled at once.
@@ -27,7 +27,7 @@ const OVERHEAD: usize = 4096;
 /// commits, commits wait for replicas, and so the former must never use up the room of the latter. Large answers
 /// are apart as well: who asks for much and reads slowly keeps nobody from writing.
 #[derive(Clone)]
-pub(super) struct Budgets {
+pub(crate) struct Budgets {
     replicas: Budget,
     others: Budget,
     answers: Budget,
@@ -35,7 +35,7 @@ pub(super) struct Budgets {
 
 impl Budgets {
     /// That many bytes of each.
-    pub(super) fn new(bytes: usize) -> Budgets {
+    pub(crate) fn new(bytes: usize) -> Budgets {
         Budgets {
             replicas: Budget::new(bytes),
             others: Budget::new(bytes),
@@ -45,20 +45,20 @@ impl Budgets {
 
     /// How many bytes of large answers are not sent yet.
     #[cfg(test)]
-    pub(super) fn answers(&self) -> usize {
+    pub(crate) fn answers(&self) -> usize {
         self.answers.used()
     }
 }
 
 /// What an answer holds until it is sent: its room, and a connection that is watched meanwhile.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(crate) struct Held {
     _room: Room,
     _active: Active,
 }
 
 /// What a request holds while it is handled.
-pub(super) struct Permit {
+pub(crate) struct Permit {
     _request: OwnedSemaphorePermit,
     active: Active,
     room: Room,
@@ -73,7 +73,7 @@ impl Permit {
     ///
     /// # Errors
     /// As [`Permit::refusal`].
-    pub(super) fn hold(&self, bytes: usize) -> Result<Held> {
+    pub(crate) fn hold(&self, bytes: usize) -> Result<Held> {
         let limit = self.answers.limit();
         let room = match bytes <= self.room.bytes() {
             true => self.room.split(bytes),
@@ -84,7 +84,7 @@ impl Permit {
 
     /// What is said instead of an answer for which there is no room. `Overloaded`, unless the request may have changed
     /// something: that is done by now, so `Timeout` leaves it open.
-    pub(super) fn refusal(&self, bytes: usize, limit: usize) -> Error {
+    pub(crate) fn refusal(&self, bytes: usize, limit: usize) -> Error {
         let kind = if self.changes { Kind::Timeout } else { Kind::Overloaded };
         Error::new(kind, "too many bytes of answers wait to be sent")
             .with("bytes", bytes)
@@ -93,7 +93,7 @@ impl Permit {
 }
 
 /// Handles the requests that arrive over one link; all that still run end with it.
-pub(super) struct Serving {
+pub(crate) struct Serving {
     link: Arc<Link>,
     handler: Option<Arc<dyn Handler>>,
     caller: Arc<Caller>,
@@ -107,7 +107,7 @@ pub(super) struct Serving {
 
 impl Serving {
     /// Nothing being handled yet. Without a handler every request is answered `Unsupported`.
-    pub(super) fn new(
+    pub(crate) fn new(
         link: Arc<Link>,
         handler: Option<Arc<dyn Handler>>,
         caller: Arc<Caller>,
@@ -126,7 +126,7 @@ impl Serving {
     }
 
     /// Takes one request: it is handled and answered, or refused at once.
-    pub(super) fn take(&mut self, call: u64, request: Request) {
+    pub(crate) fn take(&mut self, call: u64, request: Request) {
         while self.tasks.try_join_next().is_some() {}
         if let Err(refusal) = self.start(call, request) {
             self.link.refuse(call, &refusal, None);
@@ -134,7 +134,7 @@ impl Serving {
     }
 
     /// Stops what a request still does: nobody waits for its answer.
-    pub(super) fn give_up(&mut self, call: u64) {
+    pub(crate) fn give_up(&mut self, call: u64) {
         if let Some(task) = self.running.remove(&call) {
             task.abort();
         }
@@ -193,7 +193,7 @@ impl Serving {
     }
 
     /// Stops what still runs, and waits until it has stopped.
-    pub(super) async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.tasks.shutdown().await;
     }
 }

@@ -3,10 +3,10 @@
 use futures::FutureExt;
 use futures::channel::mpsc;
 
+use super::inbound::Budgets;
 use super::*;
 use crate::rpc::handler::{Answer, Handler};
 use crate::rpc::message::{self, Describe, Described, Hello, Ping, Pong};
-use crate::rpc::serving::Budgets;
 
 const SOON: Duration = Duration::from_secs(10);
 

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::message::Hello;
+use crate::rpc::message::Hello;
 use crate::types::{Error, Kind, NodeId, Result};
 
 /// The last known incarnation of a peer.
@@ -57,7 +57,7 @@ impl Rejection {
         }
     }
 
-    pub(super) fn of(error: &Error) -> Option<Rejection> {
+    pub(crate) fn of(error: &Error) -> Option<Rejection> {
         match error.kind() {
             Kind::Corruption => Some(Rejection::RolledBack),
             Kind::Overloaded => Some(Rejection::Opening),
@@ -69,17 +69,17 @@ impl Rejection {
 
 /// The log sequences of both ends of one link. While it lives, no other incarnation of the peer is admitted.
 #[derive(Default)]
-pub(super) struct Sequences {
+pub(crate) struct Sequences {
     own: Arc<OnceLock<Arc<AtomicU64>>>,
     peer: Arc<AtomicU64>,
 }
 
 impl Sequences {
-    pub(super) fn own(&self) -> u64 {
+    pub(crate) fn own(&self) -> u64 {
         self.own.get().map_or(0, |own| own.load(Ordering::Acquire))
     }
 
-    pub(super) fn received(&self, sequence: u64) {
+    pub(crate) fn received(&self, sequence: u64) {
         self.peer.fetch_max(sequence, Ordering::Relaxed);
     }
 }
@@ -167,14 +167,14 @@ impl Incarnations {
         };
     }
 
-    pub(super) fn introduce(&self, hello: &mut Hello) {
+    pub(crate) fn introduce(&self, hello: &mut Hello) {
         let state = self.0.lock();
         (hello.incarnation, hello.start_sequence) = (state.incarnation, state.start_sequence);
     }
 
     /// # Errors
     /// Those of a [`Rejection`].
-    pub(super) fn admit(&self, hello: &Hello) -> Result<Sequences> {
+    pub(crate) fn admit(&self, hello: &Hello) -> Result<Sequences> {
         let mut state = self.0.lock();
         if state.opening && hello.node != 0 {
             return Err(Rejection::Opening.error());

@@ -6,11 +6,11 @@ use tokio::sync::watch;
 
 /// What is under way over one connection. Cheap to clone; clones share the count.
 #[derive(Clone, Debug)]
-pub(super) struct Activity(Arc<watch::Sender<usize>>);
+pub(crate) struct Activity(Arc<watch::Sender<usize>>);
 
 /// One thing that is under way until this is dropped.
 #[derive(Debug)]
-pub(super) struct Active(Activity);
+pub(crate) struct Active(Activity);
 
 impl Default for Activity {
     fn default() -> Activity {
@@ -20,7 +20,7 @@ impl Default for Activity {
 
 impl Activity {
     /// Notes that something more is under way.
-    pub(super) fn begin(&self) -> Active {
+    pub(crate) fn begin(&self) -> Active {
         self.0.send_if_modified(|count| {
             *count += 1;
             // Only whoever waits for the first is woken.
@@ -30,12 +30,12 @@ impl Activity {
     }
 
     /// Whether anything is under way.
-    pub(super) fn is_any(&self) -> bool {
+    pub(crate) fn is_any(&self) -> bool {
         *self.0.borrow() > 0
     }
 
     /// Waits until something is under way.
-    pub(super) async fn begun(&self) {
+    pub(crate) async fn begun(&self) {
         // The sender is here, so the wait itself cannot fail.
         drop(self.0.subscribe().wait_for(|count| *count > 0).await);
     }

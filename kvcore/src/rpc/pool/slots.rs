@@ -5,9 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::handler::Caller;
-use super::link::{Ending, Link};
-use super::message::request;
+use crate::rpc::handler::Caller;
+use crate::rpc::link::{Ending, Link};
+use crate::rpc::message::request;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
 /// The pause after a first failed dial; it doubles with each further one.
@@ -20,7 +20,7 @@ const REMEMBERED: usize = 1024;
 
 /// Whom a peer stands for.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Target {
+pub(crate) enum Target {
     /// That node, wherever it is.
     Node(NodeId),
     /// That node, over the link that is for snapshots only.
@@ -31,7 +31,7 @@ pub(super) enum Target {
 
 impl Target {
     /// Where to send that request: pieces of a snapshot would delay what is behind them.
-    pub(super) fn carrying(&self, request: &request::Body) -> Target {
+    pub(crate) fn carrying(&self, request: &request::Body) -> Target {
         match (self, request) {
             (
                 Target::Node(node),
@@ -53,7 +53,7 @@ impl fmt::Display for Target {
 }
 
 /// What to do with a call.
-pub(super) enum Route {
+pub(crate) enum Route {
     /// Put it on this link.
     Link(Arc<Link>),
     /// Put it on this new link, and dial that address.
@@ -98,11 +98,11 @@ impl Slot {
 
 /// All slots, and the address book.
 #[derive(Default)]
-pub(super) struct Slots {
+pub(crate) struct Slots {
     slots: HashMap<Target, Slot>,
     addresses: HashMap<NodeId, Arc<str>>,
     /// The nodes that relay requests, each with the members that it has no link to.
-    pub(super) relays: BTreeMap<NodeId, BTreeSet<NodeId>>,
+    pub(crate) relays: BTreeMap<NodeId, BTreeSet<NodeId>>,
     closed: bool,
 }
 
@@ -112,7 +112,7 @@ impl Slots {
     /// # Errors
     /// `Closed`; `Unavailable` if there is no address; what the last dial failed with, in the pause
     /// after it.
-    pub(super) fn route(
+    pub(crate) fn route(
         &mut self,
         target: &Target,
         now: Duration,
@@ -144,17 +144,17 @@ impl Slots {
     }
 
     /// The open link that a call would take.
-    pub(super) fn current(&self, target: &Target) -> Option<&Arc<Link>> {
+    pub(crate) fn current(&self, target: &Target) -> Option<&Arc<Link>> {
         self.slots.get(target)?.open.first()
     }
 
     /// Whether the link to a target was lost or could not be opened.
-    pub(super) fn is_down(&self, target: &Target) -> bool {
+    pub(crate) fn is_down(&self, target: &Target) -> bool {
         self.slots.get(target).is_some_and(|slot| slot.down)
     }
 
     /// A linked node that can relay to a node whose own link is down. Always the first, so that calls stay in order.
-    pub(super) fn relay_for(&self, node: NodeId) -> Option<NodeId> {
+    pub(crate) fn relay_for(&self, node: NodeId) -> Option<NodeId> {
         if self.relays.is_empty() || !self.is_down(&Target::Node(node)) {
             return None;
         }
@@ -166,7 +166,7 @@ impl Slots {
 
     /// Puts an open link where calls find it: at the target it was dialed for, if it was dialed, and
     /// at the node that it leads to. `caller` is who is there, and what the link is for.
-    pub(super) fn opened(&mut self, link: &Arc<Link>, caller: &Caller, dialed: Option<&Target>) {
+    pub(crate) fn opened(&mut self, link: &Arc<Link>, caller: &Caller, dialed: Option<&Target>) {
         let node = caller.node.map(if caller.bulk { Target::Bulk } else { Target::Node });
         let dialed = dialed.filter(|dialed| Some(*dialed) != node.as_ref());
         for target in dialed.into_iter().chain(&node) {
@@ -189,7 +189,7 @@ impl Slots {
     }
 
     /// Takes back a link that could not be opened.
-    pub(super) fn failed(
+    pub(crate) fn failed(
         &mut self,
         target: &Target,
         link: &Arc<Link>,
@@ -208,7 +208,7 @@ impl Slots {
     }
 
     /// Takes a link out that was open for `lived`.
-    pub(super) fn lost(
+    pub(crate) fn lost(
         &mut self,
         link: &Arc<Link>,
         dialed: Option<&Target>,
@@ -242,13 +242,13 @@ impl Slots {
     }
 
     /// The address of a node.
-    pub(super) fn address(&self, node: NodeId) -> Option<&Arc<str>> {
+    pub(crate) fn address(&self, node: NodeId) -> Option<&Arc<str>> {
         self.addresses.get(&node)
     }
 
     /// Writes an address into the book. If that changes it: what was tried at the old one counts no
     /// more, and the links that are being dialed there are returned, to be ended.
-    pub(super) fn set_address(&mut self, node: NodeId, address: &str) -> Vec<Arc<Link>> {
+    pub(crate) fn set_address(&mut self, node: NodeId, address: &str) -> Vec<Arc<Link>> {
         if self.addresses.get(&node).is_some_and(|known| **known == *address) {
             return Vec::new();
         }
@@ -264,7 +264,7 @@ impl Slots {
     }
 
     /// The nodes with an open link, one that is not for snapshots only.
-    pub(super) fn linked(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn linked(&self) -> BTreeSet<NodeId> {
         let linked = self.slots.iter().filter(|(_, slot)| !slot.open.is_empty());
         linked
             .filter_map(|(target, _)| match target {
@@ -276,7 +276,7 @@ impl Slots {
 
     /// The open links to processes of another cluster, and to nodes that had none when they said who
     /// they are: by now they may have another, and they do not know of this one.
-    pub(super) fn foreign(&self, cluster: ClusterId) -> Vec<Arc<Link>> {
+    pub(crate) fn foreign(&self, cluster: ClusterId) -> Vec<Arc<Link>> {
         let open = self.slots.values().flat_map(|slot| &slot.open);
         open.filter(|link| {
             link.caller().is_some_and(|caller| match caller.cluster {
@@ -289,14 +289,14 @@ impl Slots {
     }
 
     /// Refuses all further calls; returns every link, to be ended.
-    pub(super) fn close(&mut self) -> Vec<Arc<Link>> {
+    pub(crate) fn close(&mut self) -> Vec<Arc<Link>> {
         self.closed = true;
         let slots = self.slots.values();
         slots.flat_map(|slot| slot.open.iter().chain(&slot.dialing)).cloned().collect()
     }
 
     /// Whether [`Slots::close`] was called.
-    pub(super) fn closed(&self) -> bool {
+    pub(crate) fn closed(&self) -> bool {
         self.closed
     }
 }
@@ -304,7 +304,7 @@ impl Slots {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rpc::activity::Activity;
+    use crate::rpc::link::activity::Activity;
 
     const NODE: NodeId = NodeId(1);
 

@@ -7,7 +7,7 @@ use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
 use super::status::status;
-use crate::rpc::front::{Call, Front};
+use crate::rpc::gateway::{Call, Front};
 use crate::rpc::message::cluster_server::Cluster;
 use crate::rpc::message::kv_server::Kv;
 use crate::rpc::message::{self, request};

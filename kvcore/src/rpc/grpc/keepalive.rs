@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use hyper::rt::{Sleep, Timer};
 use parking_lot::Mutex;
 
-use crate::rpc::activity::Activity;
+use crate::rpc::link::activity::Activity;
 
 /// Between two pings on a connection that is silent while something is under way.
 pub(super) const PING: Duration = Duration::from_millis(500);

@@ -1,5 +1,9 @@
 //! All links of one process.
 
+pub(super) mod incarnations;
+pub(super) mod peer;
+pub(super) mod slots;
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -12,18 +16,18 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::activity::Activity;
-use super::front::Front;
+use self::incarnations::{Incarnations, Rejection, Sequences};
+use self::peer::Peer;
+use self::slots::{Route, Slots, Target};
+use super::gateway::Front;
 use super::grpc::{self, Incoming, Outgoing};
 use super::handler::{Caller, Handler};
-use super::hello::{self, Identity, Probed};
-use super::incarnations::{Incarnations, Rejection, Sequences};
+use super::link::activity::Activity;
+use super::link::handshake::{self, Identity, Probed};
+use super::link::inbound::{Budgets, Serving};
+use super::link::send_queue::Parcel;
 use super::link::{self, Ending, Lifeline, Link};
 use super::message::{Hello, frame};
-use super::peer::Peer;
-use super::queue::Parcel;
-use super::serving::{Budgets, Serving};
-use super::slots::{Route, Slots, Target};
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result, Seam};
 
 /// How long a dial may take, from the name lookup to the other side's hello.
@@ -139,8 +143,8 @@ impl Pool {
             )
             .await?;
             let ours = Hello { probe: true, ..Identity::default().hello(false, 0) };
-            hello::send(&mut outgoing, frame::Body::Hello(ours)).await?;
-            let theirs = hello::receive(&mut incoming).await?;
+            handshake::send(&mut outgoing, frame::Body::Hello(ours)).await?;
+            let theirs = handshake::receive(&mut incoming).await?;
             let (node, bootstrapping) = (NodeId(theirs.node), theirs.bootstrapping);
             Ok(Probed {
                 address: theirs.address.clone(),
@@ -309,7 +313,7 @@ impl Inner {
         let lifeline = Lifeline(Link::new(self.queue_bytes, door.activity()));
         self.spawn(async move {
             // The door sees to it that this does not wait for ever.
-            let Ok(hello) = hello::receive(&mut incoming).await else { return };
+            let Ok(hello) = handshake::receive(&mut incoming).await else { return };
             let Some(inner) = pool.upgrade() else { return };
             let (probe, from_node) = (hello.probe, hello.node != 0);
             let allowed = if !from_node && !probe { door.check_client() } else { Ok(()) };
@@ -323,10 +327,10 @@ impl Inner {
                 Err(error) => frame::Body::Failure(super::convert::failure(error)),
             };
             drop(inner);
-            let sent = hello::send(&mut outgoing, answer).await;
+            let sent = handshake::send(&mut outgoing, answer).await;
             if probe {
                 // Stays open until the prober has read the answer.
-                drop(hello::receive(&mut incoming).await);
+                drop(handshake::receive(&mut incoming).await);
             } else if let (Ok(caller), Ok(())) = (admitted, sent) {
                 door.greeted();
                 carry(&pool, lifeline, caller, None, incoming, outgoing).await;
@@ -422,8 +426,8 @@ async fn greet(
     let (mut outgoing, mut incoming) =
         grpc::client::dial(address, names, window, link.activity().clone()).await?;
     let ours = upgrade()?.hello(matches!(target, Target::Bulk(_)));
-    hello::send(&mut outgoing, ours).await?;
-    let theirs = hello::receive(&mut incoming).await?;
+    handshake::send(&mut outgoing, ours).await?;
+    let theirs = handshake::receive(&mut incoming).await?;
     let (caller, sequences) = upgrade()?.admit(theirs).map_err(unreachable)?;
     match target {
         Target::Node(node) | Target::Bulk(node) if caller.node != Some(*node) => {
@@ -463,5 +467,5 @@ async fn carry(
 }
 
 #[cfg(test)]
-#[path = "pool_test.rs"]
+#[path = "mod_test.rs"]
 mod tests;

@@ -86,8 +86,8 @@ async fn answers_that_nobody_reads_keep_their_room() {
             .await
             .unwrap();
     let ours = Identity::default().hello(false, 0);
-    hello::send(&mut outgoing, frame::Body::Hello(ours)).await.unwrap();
-    hello::receive(&mut incoming).await.unwrap();
+    handshake::send(&mut outgoing, frame::Body::Hello(ours)).await.unwrap();
+    handshake::receive(&mut incoming).await.unwrap();
     for call in 1..=3 {
         let request = message::Request { relay_to: 0, timeout_ms: 60_000, body: Some(get()) };
         let frame = message::Frame { call, body: Some(frame::Body::Request(request)) };
