@@ -15,9 +15,9 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use super::convoy::Convoys;
+use super::operations::{Client, unexpected};
 use super::retry::LONGEST;
-use super::verbs::{Client, unexpected};
+use super::send_window::Convoys;
 use crate::types::{Change, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
 
 /// The most that a batch takes: puts, and bytes of them.

@@ -11,15 +11,15 @@
 //! only an answer from the partition itself can say otherwise.
 
 mod batcher;
-mod convoy;
-mod many;
+mod multi_key;
+mod operations;
 mod retry;
 mod router;
 mod scan;
+mod send_window;
 mod session;
-mod verbs;
 
 pub use batcher::{Sending, Waiter};
+pub use operations::{Attempt, Client, Found, Way, revision};
 pub use router::Router;
 pub use scan::{Pair, Query, Scan, behind};
-pub use verbs::{Attempt, Client, Found, Way, revision};

@@ -19,8 +19,8 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::operations::{Client, unexpected};
 use super::retry::LONGEST;
-use super::verbs::{Client, unexpected};
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, limits};
 

@@ -20,8 +20,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
-use super::covered::Covered;
 use super::memtable::{Frozen, Memtable};
+use super::overlay::Covered;
 use super::{Batch, Engine, Family, Part, Ranges, Run, Runs, View, patiently};
 use crate::types::{Error, Kind, Result};
 

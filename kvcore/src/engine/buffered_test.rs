@@ -2,7 +2,7 @@ use std::sync::atomic::AtomicU32;
 use std::time::Instant;
 
 use super::*;
-use crate::engine::conformance::{self, PATIENCE};
+use crate::engine::testing::conformance::{self, PATIENCE};
 use crate::engine::{Guarded, Item, Measure, MemoryEngine};
 
 fn memory(table_bytes: usize) -> BufferedEngine<MemoryEngine> {

@@ -291,7 +291,7 @@ fn pair_bytes(key: &[u8], value: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::conformance;
+    use crate::engine::testing::conformance;
 
     fn put(family: Family, key: &'static str, bytes: usize) -> Batch {
         let mut batch = Batch::new();

@@ -26,27 +26,23 @@
 //!
 //! There are two engines. [`memory`] keeps everything in this process, within a byte budget, and
 //! forgets it when the process ends. `rocks` keeps it in files, with RocksDB; when the crate is built
-//! without the feature `rocksdb`, [`whole`] takes its place, which is good for small states. One suite of
+//! without the feature `rocksdb`, [`single_file`] takes its place, which is good for small states. One suite of
 //! checks, `conformance`, is run against all: nobody above this floor needs to know which one is underneath.
 
 pub mod batch;
 pub mod buffered;
-#[cfg(test)]
-mod conformance;
-#[cfg(test)]
-mod conformance_runs;
-mod covered;
-#[cfg(test)]
-mod guarded;
 pub mod keys;
 pub mod memory;
 mod memtable;
+mod overlay;
 mod packed;
 mod page;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
 pub mod run;
-pub mod whole;
+pub mod single_file;
+#[cfg(test)]
+mod testing;
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -58,14 +54,17 @@ use bytes::Bytes;
 
 pub use batch::{Batch, Operation};
 pub use buffered::BufferedEngine;
-#[cfg(test)]
-pub(crate) use guarded::Guarded;
 pub use memory::MemoryEngine;
 pub use page::{Item, Measure, Page};
 #[cfg(feature = "rocksdb")]
 pub use rocks::{DiskEngine, RocksEngine, RocksOptions, StoppedEngine, forget_damaged};
 pub use run::{Content, Part, Ranges, Run};
-pub use whole::WholeEngine;
+pub use single_file::WholeEngine;
+#[cfg(test)]
+pub(crate) use testing::faulty::Guarded;
+// The path of the released version.
+#[doc(hidden)]
+pub use single_file as whole;
 
 use crate::types::{Error, Kind, Result};
 

@@ -11,20 +11,20 @@
 //! partition's counter and log time, and one record for each answer that may still be asked for.
 
 mod apply;
-mod audit;
 #[doc(hidden)]
 pub mod fuzzing;
 mod lease;
 mod log_time;
-mod moment;
 mod prefetch;
 mod propose;
-mod read;
+mod read_index;
 mod readers;
 mod replica;
 mod sessions;
+mod verify;
+mod view;
 
-pub use audit::{Tally, audit, audit_entry};
-pub use moment::{Moment, Pair, Span, Value};
 pub use readers::{ReadPools, Readers};
 pub use replica::{Replica, ReplicaOptions};
+pub use verify::{Tally, audit, audit_entry};
+pub use view::{Moment, Pair, Span, Value};

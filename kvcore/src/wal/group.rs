@@ -13,8 +13,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::ledger::{Ledger, Share};
 use super::record::{HEADER, Position, Record, Tag};
+use super::usage::{Ledger, Share};
 use crate::types::{Error, Kind, Result};
 
 /// Where a record's bytes are.

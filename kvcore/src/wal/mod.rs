@@ -46,20 +46,17 @@
 mod batch;
 pub mod disk;
 mod group;
-mod inspect;
-mod keeper;
-mod ledger;
 mod log;
+mod maintenance;
 mod options;
 mod pinned_disk;
 mod queue;
 mod read;
 mod record;
 mod recovery;
-mod replay;
-mod room;
-mod scan;
 mod segment;
+mod space;
+mod usage;
 mod writer;
 
 use std::collections::HashMap;
@@ -77,18 +74,18 @@ use crate::types::{Error, Kind, Result};
 use batch::Op;
 use disk::Disk;
 use group::{Contents, Effect, Group};
-use keeper::{Keeper, Signals};
-use ledger::Ledger;
+use maintenance::{Keeper, Signals};
 use queue::{Failure, Queue};
-use room::Room;
 use segment::{Segments, parse_name};
+use space::Room;
+use usage::Ledger;
 use writer::Writer;
 
 pub use group::State;
-pub use inspect::{End, GroupLog, Inspection, inspect, inspect_on};
 pub use log::Log;
 pub use options::Options;
 pub use record::{Position, Record, Tag};
+pub use recovery::inspect::{End, GroupLog, Inspection, inspect, inspect_on};
 
 /// How often it is looked whether there is room for the first segment.
 const LOOK: Duration = Duration::from_millis(50);
@@ -411,9 +408,7 @@ fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> Result<JoinHandle<(
 }
 
 #[cfg(test)]
-mod fake_disk;
-#[cfg(test)]
-mod model;
+mod testing;
 
 #[cfg(test)]
 #[path = "wal_test.rs"]

@@ -4,8 +4,8 @@ use std::sync::mpsc::{Receiver, channel};
 
 use bytes::Bytes;
 
-use super::fake_disk::{Event, FakeDisk, PATIENCE};
-use super::model::{is_empty_batch, until_calm};
+use super::testing::fake_disk::{Event, FakeDisk, PATIENCE};
+use super::testing::model::{is_empty_batch, until_calm};
 use super::*;
 use crate::types::{GroupId, PartitionId, ReplicaId};
 

@@ -8,9 +8,9 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use crate::types::Kind;
-use crate::wal::fake_disk::{Event, FakeDisk, PATIENCE};
-use crate::wal::model::{is_batch, is_empty_batch, open, tiny, until_calm};
-use crate::wal::room::RETRY;
+use crate::wal::space::RETRY;
+use crate::wal::testing::fake_disk::{Event, FakeDisk, PATIENCE};
+use crate::wal::testing::model::{is_batch, is_empty_batch, open, tiny, until_calm};
 use crate::wal::tests::{all, position, record, records, small, start, tag, until, wait};
 use crate::wal::{Log, Options, Record, Wal};
 

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use super::*;
-use crate::engine::conformance;
+use crate::engine::testing::conformance;
 
 fn small() -> RocksOptions {
     RocksOptions { memory_limit: 2 << 20, ..RocksOptions::default() }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tempfile::{TempDir, tempdir};
 
 use super::*;
-use crate::engine::conformance;
+use crate::engine::testing::conformance;
 
 /// How long a test waits for what must happen.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);

@@ -91,7 +91,7 @@ pub(crate) struct Parts {
     /// For those who read what is in the engine.
     pub(crate) generation: Generation,
     /// Is told how far the state is applied.
-    pub(crate) lease: Lease,
+    pub(in crate::raft) lease: Lease,
     /// Turns true when the replica is to stop, whatever it waits for.
     pub(crate) stop: watch::Receiver<bool>,
 }
@@ -111,7 +111,7 @@ impl StateMachine {
     /// # Errors
     /// `Corruption` for what does not parse; `Unavailable` while another replica of the group is at work
     /// on it; the engine's own.
-    pub(crate) fn open(parts: Parts) -> Result<(StateMachine, Ended)> {
+    pub(in crate::raft) fn open(parts: Parts) -> Result<(StateMachine, Ended)> {
         let Parts { tag, engine, staging, .. } = &parts;
         let hold = staging.hold(tag.group)?;
         let owner = engine.get(Family::Meta, &keys::replica(tag.group))?;

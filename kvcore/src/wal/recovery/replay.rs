@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::group::{Contents, Home, Mark, Marks, Place, Slot};
-use super::record::{Action, Damage, Frame, HEADER, Position, Tag};
 use crate::types::{Error, Kind, Result};
+use crate::wal::group::{Contents, Home, Mark, Marks, Place, Slot};
+use crate::wal::record::{Action, Damage, Frame, HEADER, Position, Tag};
 
 /// What the records so far come to.
 #[derive(Debug, Default)]
-pub(super) struct Replay {
+pub(crate) struct Replay {
     purged: Option<Position>,
     last: Option<Position>,
     slots: BTreeMap<u64, Slot>,

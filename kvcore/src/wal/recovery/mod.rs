@@ -11,16 +11,20 @@
 //!
 //! None of it needs more room on the disk.
 
+pub(super) mod inspect;
+pub(super) mod replay;
+pub(super) mod scan;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
+use self::scan::{Last, OnDamage, Scanned, list, open_segments};
 use super::batch::{ALIGNMENT, Batch, Label};
 use super::disk::Disk;
 use super::group::Contents;
-use super::keeper::SPARES;
+use super::maintenance::SPARES;
 use super::record::Tag;
-use super::scan::{Last, OnDamage, Scanned, list, open_segments};
 use super::segment::{Segment, Spare, parse_name, spare_path};
 use crate::types::{Error, Result};
 
@@ -115,5 +119,5 @@ fn open_spares(
 }
 
 #[cfg(test)]
-#[path = "recovery_test.rs"]
+#[path = "mod_test.rs"]
 mod tests;

@@ -10,15 +10,15 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-use super::{Batch, Engine, Family, Measure, View};
+use crate::engine::{Batch, Engine, Family, Measure, View};
 
 /// How long an engine may take to catch up with earlier writes.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
 type Pairs = Vec<(Bytes, Bytes)>;
 
 /// Runs every check, each on a new engine that `open` makes.
-pub(super) fn suite(open: impl Fn() -> Arc<dyn Engine>) {
+pub(crate) fn suite(open: impl Fn() -> Arc<dyn Engine>) {
     type Check = (&'static str, fn(&dyn Engine));
     let checks: &[Check] = &[
         ("an empty engine holds nothing", empty_engine),

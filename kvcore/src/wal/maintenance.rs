@@ -31,8 +31,8 @@ use super::disk::{DiskFile, fill};
 use super::group::{Group, Mark};
 use super::log::Log;
 use super::read::fetch;
-use super::room::RETRY;
 use super::segment::{Segment, Spare, spare_path};
+use super::space::RETRY;
 use crate::types::{Condvar, Error, Kind, Result};
 
 /// Entries are written again, and spares filled, in portions of about this many bytes.
@@ -396,5 +396,5 @@ impl Keeper {
 }
 
 #[cfg(test)]
-#[path = "keeper_test.rs"]
+#[path = "maintenance_test.rs"]
 mod tests;

@@ -196,7 +196,7 @@ impl Engine for WholeEngine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::conformance;
+    use crate::engine::testing::conformance;
 
     #[test]
     fn it_is_an_engine() {

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use crate::types::Kind;
 use crate::wal::batch::{Batch, Label};
-use crate::wal::fake_disk::{Event, FakeDisk};
-use crate::wal::inspect::inspect_on;
-use crate::wal::model::{
+use crate::wal::record::{Action, Frame};
+use crate::wal::recovery::inspect::inspect_on;
+use crate::wal::segment::{SegmentHeader, segment_path};
+use crate::wal::testing::fake_disk::{Event, FakeDisk};
+use crate::wal::testing::model::{
     Chronicle, DIR, Files, Model, Pace, Step, found, is_batch, open, random, reused,
     several_segments, take,
 };
-use crate::wal::record::{Action, Frame};
-use crate::wal::segment::{SegmentHeader, segment_path};
 use crate::wal::tests::{position, record, records, tag, wait};
 use crate::wal::{Log, Options, Position, Tag, Wal};
 

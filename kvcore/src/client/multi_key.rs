@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
 
+use super::operations::{Attempt, Client, Found, found, unexpected};
 use super::retry::LONGEST;
-use super::verbs::{Attempt, Client, Found, found, unexpected};
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{
     Change, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, Token, limits,

@@ -9,24 +9,24 @@ use std::sync::mpsc::Receiver;
 use bytes::Bytes;
 
 use super::fake_disk::{Event, FakeDisk, PATIENCE};
-use super::tests::{all, position, records, small, start, tag as tagged, until};
-use super::{Done, Options, Position, Record, Result, State, Tag, Wal};
+use crate::wal::tests::{all, position, records, small, start, tag as tagged, until};
+use crate::wal::{Done, Options, Position, Record, Result, State, Tag, Wal};
 
-pub(super) const DIR: &str = "log";
+pub(crate) const DIR: &str = "log";
 
-pub(super) type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub(crate) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-pub(super) fn open(disk: &FakeDisk) -> Result<Wal> {
+pub(crate) fn open(disk: &FakeDisk) -> Result<Wal> {
     Wal::open_on(Arc::new(disk.clone()), Path::new(DIR), tiny())
 }
 
-pub(super) fn tiny() -> Options {
+pub(crate) fn tiny() -> Options {
     Options { segment_bytes: 4096, cache_bytes: 1500, batch_bytes: 1024, ..small() }
 }
 
 /// What one log should hold.
 #[derive(Clone, PartialEq, Default, Debug)]
-pub(super) struct Expected {
+pub(crate) struct Expected {
     purged: Option<Position>,
     entries: Vec<Record>,
     vote: Option<Bytes>,
@@ -39,10 +39,10 @@ impl Expected {
 }
 
 /// All logs that hold something.
-pub(super) type Model = BTreeMap<Tag, Expected>;
+pub(crate) type Model = BTreeMap<Tag, Expected>;
 
 /// What the logs hold, and the steps that saved their committed positions.
-pub(super) fn found(wal: &Wal) -> (Model, BTreeMap<Tag, u64>) {
+pub(crate) fn found(wal: &Wal) -> (Model, BTreeMap<Tag, u64>) {
     let mut model = Model::new();
     let mut committed = BTreeMap::new();
     for tag in wal.tags() {
@@ -61,7 +61,7 @@ pub(super) fn found(wal: &Wal) -> (Model, BTreeMap<Tag, u64>) {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Append {
         tag: u16,
         count: u64,
@@ -91,7 +91,7 @@ pub(super) enum Step {
 }
 
 /// Takes one step on the log and on the model. `number` is the step's own.
-pub(super) fn take(step: &Step, number: u64, wal: &Wal, model: &mut Model, done: Done) {
+pub(crate) fn take(step: &Step, number: u64, wal: &Wal, model: &mut Model, done: Done) {
     let of = |tag: &u16| (tagged(*tag), wal.log(tagged(*tag)));
     match step {
         Step::Append { tag, count, size } => {
@@ -154,18 +154,18 @@ const fn note(number: u64, what: u64) -> u64 {
 }
 
 /// An event that means nothing, to stand in the place of another.
-pub(super) const NO_EVENT: Event = Event::Note(note(0, NOTHING));
+pub(crate) const NO_EVENT: Event = Event::Note(note(0, NOTHING));
 
 /// What a log is in the middle of.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     Opening,
     Open,
     Closing,
 }
 
 /// What the log is in the middle of behind these events.
-pub(super) fn phase(happened: &[Event]) -> Phase {
+pub(crate) fn phase(happened: &[Event]) -> Phase {
     let phase = |event: &Event| match event {
         Event::Note(noted) => match noted & 7 {
             OPENING => Some(Phase::Opening),
@@ -180,7 +180,7 @@ pub(super) fn phase(happened: &[Event]) -> Phase {
 
 /// How a log is treated while it is open.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) enum Pace {
+pub(crate) enum Pace {
     /// One step after the other.
     Brisk,
     /// Each only when everything that the one before brought about has come to an end.
@@ -190,7 +190,7 @@ pub(super) enum Pace {
 /// What happened to a log from its first opening on: what it should hold after each step, for each
 /// process that had it open.
 #[derive(Debug, Default)]
-pub(super) struct Chronicle {
+pub(crate) struct Chronicle {
     /// Its steps are numbered from here.
     base: u64,
     lives: Vec<Life>,
@@ -300,7 +300,7 @@ impl Chronicle {
 }
 
 /// Waits until the writer has stamped the log and the keeper has nothing to do.
-pub(super) fn until_calm(disk: &FakeDisk, wal: &Wal) {
+pub(crate) fn until_calm(disk: &FakeDisk, wal: &Wal) {
     until(|| {
         let before = disk.journal().len();
         stamped(&disk.journal()) && wal.owner.shared.keeper.is_idle() && {
@@ -319,18 +319,18 @@ fn stamped(journal: &[Event]) -> bool {
 }
 
 /// Whether a batch is written.
-pub(super) fn is_batch(event: &Event) -> bool {
+pub(crate) fn is_batch(event: &Event) -> bool {
     matches!(event, Event::Write { bytes, .. } if bytes.starts_with(b"dkvbatch"))
 }
 
 /// Whether a batch without records is written.
-pub(super) fn is_empty_batch(event: &Event) -> bool {
+pub(crate) fn is_empty_batch(event: &Event) -> bool {
     is_batch(event) && matches!(event, Event::Write { bytes, .. } if bytes[28..32] == [0; 4])
 }
 
 /// Batches of several groups, each acknowledged before the next, through several segments. The first of
 /// these are used again for the last ones.
-pub(super) fn several_segments() -> Vec<Step> {
+pub(crate) fn several_segments() -> Vec<Step> {
     let mut steps = vec![
         Step::Append { tag: 0, count: 2, size: 40 },
         Step::Vote { tag: 0 },
@@ -354,7 +354,7 @@ pub(super) fn several_segments() -> Vec<Step> {
 }
 
 /// How often a file that was a segment became one again.
-pub(super) fn reused(journal: &[Event]) -> usize {
+pub(crate) fn reused(journal: &[Event]) -> usize {
     let has = |path: &Path, extension| path.extension().is_some_and(|found| found == extension);
     let mut freed = Vec::new();
     let reused = journal.iter().filter(|event| match event {
@@ -369,7 +369,7 @@ pub(super) fn reused(journal: &[Event]) -> usize {
 }
 
 /// Random numbers that are the same in every run with the same seed.
-pub(super) fn random(seed: u64) -> impl FnMut() -> u64 {
+pub(crate) fn random(seed: u64) -> impl FnMut() -> u64 {
     let mut state = seed | 1;
     move || {
         state ^= state << 13;

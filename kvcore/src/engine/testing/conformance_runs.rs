@@ -13,7 +13,7 @@ use proptest::test_runner::{Config, TestRunner};
 use tempfile::tempdir;
 
 use super::conformance::PATIENCE;
-use super::{Batch, Content, Engine, Family, Ranges, Run};
+use crate::engine::{Batch, Content, Engine, Family, Ranges, Run};
 use crate::types::{Error, Kind};
 
 type Open<'a> = &'a dyn Fn() -> Arc<dyn Engine>;
@@ -22,7 +22,7 @@ type Pairs = Vec<(Family, Bytes, Bytes)>;
 const BOTH: [Family; 2] = [Family::Data, Family::Meta];
 
 /// Runs every check, on new engines that `open` makes.
-pub(super) fn suite(open: Open<'_>) {
+pub(crate) fn suite(open: Open<'_>) {
     type Check = (&'static str, fn(Open<'_>));
     let checks: &[Check] = &[
         ("what is exported can be imported", everything_arrives),
@@ -148,7 +148,7 @@ fn merged(source: &Pairs, target: &Pairs, ranges: &Ranges, last: &Batch) -> Pair
     let pairs = kept.chain(come).map(|(family, key, value)| ((*family, key.clone()), value));
     let mut merged: BTreeMap<_, _> = pairs.map(|(key, value)| (key, value.clone())).collect();
     for operation in last.operations() {
-        let super::Operation::Put { family, key, value } = operation else { continue };
+        let crate::engine::Operation::Put { family, key, value } = operation else { continue };
         let [key, value] = [key, value].map(Bytes::copy_from_slice);
         merged.insert((family, key), value);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Batch, Engine, Family, MemoryEngine, Ranges, Run, Runs, View};
+use crate::engine::{Batch, Engine, Family, MemoryEngine, Ranges, Run, Runs, View};
 use crate::types::{Error, Kind, Result};
 
 /// A memory engine that asks before every write and every import.

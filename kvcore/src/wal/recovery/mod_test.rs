@@ -6,12 +6,12 @@ use std::path::Path;
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use crate::wal::fake_disk::{Event, FakeDisk};
-use crate::wal::model::{
+use crate::wal::segment::segment_path;
+use crate::wal::testing::fake_disk::{Event, FakeDisk};
+use crate::wal::testing::model::{
     Chronicle, DIR, Files, Model, NO_EVENT, Pace, Phase, Step, found, is_batch, is_empty_batch,
     open, phase, random, reused, several_segments, take, until_calm,
 };
-use crate::wal::segment::segment_path;
 use crate::wal::tests::{all, records, tag, wait};
 
 fn step() -> impl Strategy<Value = Step> {

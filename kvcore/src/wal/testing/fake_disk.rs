@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::batch::ALIGNMENT;
-use super::disk::{Disk, DiskFile};
+use crate::wal::batch::ALIGNMENT;
+use crate::wal::disk::{Disk, DiskFile};
 
 /// How long a test waits for anything.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Something that happened, in order.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Event {
+pub(crate) enum Event {
     Create(PathBuf, usize),
     Write {
         inode: usize,
@@ -40,7 +40,7 @@ pub(super) enum Event {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct FakeDisk {
+pub(crate) struct FakeDisk {
     shared: Arc<(Mutex<State>, Condvar)>,
 }
 

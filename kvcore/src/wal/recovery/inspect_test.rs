@@ -6,11 +6,11 @@ use bytes::Bytes;
 
 use super::{End, inspect, inspect_on};
 use crate::types::Kind;
-use crate::wal::fake_disk::FakeDisk;
-use crate::wal::model::{
+use crate::wal::segment::segment_path;
+use crate::wal::testing::fake_disk::FakeDisk;
+use crate::wal::testing::model::{
     Chronicle, DIR, Files, Pace, is_batch, is_empty_batch, open, several_segments, until_calm,
 };
-use crate::wal::segment::segment_path;
 use crate::wal::tests::{all, position, record, records, tag, wait};
 use crate::wal::{Inspection, Record, Result, Tag, Wal};
 

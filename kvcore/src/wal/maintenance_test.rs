@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::wal::fake_disk::{Event, FakeDisk};
-use crate::wal::model::{is_batch, is_empty_batch, until_calm};
+use crate::wal::testing::fake_disk::{Event, FakeDisk};
+use crate::wal::testing::model::{is_batch, is_empty_batch, until_calm};
 use crate::wal::tests::{all, position, records, small, tag, until, wait};
 use crate::wal::{Log, Options, Record, Wal};
 

@@ -10,12 +10,12 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::batch::{ALIGNMENT, BATCH_HEADER, Summary};
-use super::disk::{Disk, DiskFile};
-use super::record::{Frame, Tag};
 use super::replay::Replay;
-use super::segment::{DATA_START, Segment, SegmentHeader, parse_name, segment_path};
 use crate::types::{Error, Kind, Result};
+use crate::wal::batch::{ALIGNMENT, BATCH_HEADER, Summary};
+use crate::wal::disk::{Disk, DiskFile};
+use crate::wal::record::{Frame, Tag};
+use crate::wal::segment::{DATA_START, Segment, SegmentHeader, parse_name, segment_path};
 
 /// Files are read in portions of at least this many bytes.
 const WINDOW_BYTES: usize = 1 << 20;
@@ -25,7 +25,7 @@ const MOST_GATHERED: usize = 1000;
 
 /// What is done about damage.
 #[derive(Debug)]
-pub(super) enum OnDamage {
+pub(crate) enum OnDamage {
     /// It ends the reading.
     Refuse,
     /// It is written down, and reading goes on behind it.
@@ -60,7 +60,7 @@ impl OnDamage {
 
 /// A segment that was found.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(crate) struct Found {
     pub segment: Arc<Segment>,
     /// The batch that it says it begins with, when it says so.
     first_sequence: Option<u64>,
@@ -68,7 +68,7 @@ pub(super) struct Found {
 
 /// The last batch of a log.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Last {
+pub(crate) struct Last {
     pub offset: u64,
     /// Its bytes without the padding.
     pub length: usize,
@@ -78,7 +78,7 @@ pub(super) struct Last {
 
 /// What all batches together say.
 #[derive(Debug, Default)]
-pub(super) struct Scanned {
+pub(crate) struct Scanned {
     pub replays: HashMap<Tag, Replay>,
     pub batches: u64,
     /// The number that the next batch gets.
@@ -94,7 +94,7 @@ pub(super) struct Scanned {
 /// # Errors
 /// `Corruption` and what the file system says, unless that is gathered; `Unsupported` when a newer version
 /// wrote the log.
-pub(super) fn open_segments(
+pub(crate) fn open_segments(
     dir: &Path,
     names: &[String],
     open: impl Fn(&Path) -> std::io::Result<Arc<dyn DiskFile>>,
@@ -365,7 +365,7 @@ impl Window<'_> {
 ///
 /// # Errors
 /// What the file system says; `NotFound` when there is no such directory.
-pub(super) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>> {
+pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>> {
     disk.list(dir).map_err(|error| {
         let missing = error.kind() == std::io::ErrorKind::NotFound;
         let error = Error::from(error).with("directory", dir.display());

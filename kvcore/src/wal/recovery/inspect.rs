@@ -6,13 +6,13 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use super::disk::{Disk, RealDisk};
-use super::group::{Contents, Wanted};
-use super::read::fetch;
-use super::record::{Position, Record, Tag};
 use super::scan::{Found, OnDamage, Scanned, list, open_segments};
-use super::segment::{Segments, parse_name};
 use crate::types::{Error, Kind, Result};
+use crate::wal::disk::{Disk, RealDisk};
+use crate::wal::group::{Contents, Wanted};
+use crate::wal::read::fetch;
+use crate::wal::record::{Position, Record, Tag};
+use crate::wal::segment::{Segments, parse_name};
 
 /// Entries are read in portions of about this many bytes.
 const PORTION_BYTES: usize = 1 << 20;
