@@ -12,46 +12,22 @@
 //! `error: Kind: message`; the exit code is 0 for success, 1 for an error and for an absent key, and
 //! 2 for a command line that makes no sense. Who reads a long result may close the pipe: that is no error.
 
-mod bar;
-mod batches;
-mod beginning;
-mod completion;
+mod args;
+mod bulk;
+mod commands;
 mod config;
-mod draw;
-mod dump;
-mod freshness;
-mod health;
-mod leave;
-mod line;
-mod load;
 mod logging;
-mod man;
-pub mod memory;
-mod moves;
-mod node_name;
-#[cfg(feature = "rocksdb")]
-mod offline;
-mod part;
-mod plan;
-mod progress;
-mod remove;
-mod report;
-mod ring;
-mod scan;
-mod serve;
-mod sink;
-mod source;
-mod status;
-mod target;
-mod transfer;
-mod tune;
-mod upgrade;
-mod verbs;
+pub mod malloc;
+mod output;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+
+// The path of the released version.
+#[doc(hidden)]
+pub use malloc as memory;
 
 /// A strongly consistent, distributed key-value store.
 #[derive(Parser)]
@@ -64,69 +40,69 @@ struct CommandLine {
 #[derive(Subcommand)]
 enum Command {
     /// Run a node until SIGTERM or SIGINT, or until it has left the cluster.
-    Serve(serve::Serve),
+    Serve(commands::serve::Serve),
     /// Set the value of a key, and print the new revision.
-    Put(verbs::Put),
+    Put(commands::kv::Put),
     /// Print the value of a key and a newline; exit 1 if there is none.
-    Get(verbs::Get),
+    Get(commands::kv::Get),
     /// Remove a key, and print `deleted` or `absent`.
-    Delete(verbs::Delete),
+    Delete(commands::kv::Delete),
     /// Print keys with their values, in the order of the keys.
     ///
     /// A line is KEY TAB VALUE. In both a tab is written as \t, a newline as \n, a backslash as \\, and each byte
     /// that is no UTF-8 as \xHH, in hexadecimal; everything else is as it is. With --json a line is an object,
     /// in which a key or value that is no UTF-8 is key_base64 or value_base64.
-    Scan(scan::Scan),
+    Scan(commands::scan::Scan),
     /// Write keys with their values to a file, in the order of the keys, for `load`.
     ///
     /// The lines are those of `scan`: objects by default, or KEY TAB VALUE. What others change meanwhile may be
     /// in it or not. What fails and may pass is tried again for a minute. If it is broken off, FILE.part stays, and
     /// --resume goes on behind its last whole line.
-    Dump(dump::Dump),
+    Dump(commands::dump::Dump),
     /// Put the pairs that are in a file, as `dump` writes it, and print how many.
     ///
     /// Revisions are not looked at. In FILE.progress stands up to where all is acknowledged; --resume goes on
     /// from there if loading was broken off. A line that makes no sense ends it, with its number, when all before
     /// it is loaded; where it is mended, --resume goes on with it. If a key is there twice, its last line counts.
     /// What fails and may pass is tried again for a minute.
-    Load(load::Load),
+    Load(commands::load::Load),
     /// Show what the node that answers knows of itself and its cluster.
-    Status(status::Status),
+    Status(commands::status::Status),
     /// Check that every member answers and every replica is up to date; exit 1 if not.
-    Health(health::Check),
+    Health(commands::health::Check),
     /// Check that every partition keeps a quorum if a node stops; exit 1 if not.
-    OkToStop(health::OkToStop),
+    OkToStop(commands::health::OkToStop),
     /// Show the members of the cluster.
-    Members(verbs::Members),
+    Members(commands::kv::Members),
     /// Show who holds and leads how much, and the moves under way.
-    Ring(ring::Ring),
+    Ring(commands::ring::Ring),
     /// Show which moves are to come, or would be if nodes came or went; changes nothing.
-    Plan(plan::Plan),
+    Plan(commands::plan::Plan),
     /// Have a node give all it holds to others and leave the cluster; wait until it has left.
-    Leave(leave::Leave),
+    Leave(commands::leave::Leave),
     /// Remove a node that will not come back; others get its replicas.
-    Remove(remove::Remove),
+    Remove(commands::remove::Remove),
     /// Have a partition led by another of the nodes that hold it.
-    Transfer(transfer::Transfer),
+    Transfer(commands::transfer::Transfer),
     /// Change, or show, how eagerly replicas move, and what counts as dead.
-    Tune(tune::Tune),
+    Tune(commands::tune::Tune),
     /// Let no more moves begin; those under way are finished.
-    Pause(tune::Pause),
+    Pause(commands::tune::Pause),
     /// Let moves begin again.
-    Resume(tune::Resume),
+    Resume(commands::tune::Resume),
     /// Show or raise the feature level, after upgrading the nodes.
     #[command(subcommand)]
-    Upgrade(upgrade::Upgrade),
+    Upgrade(commands::upgrade::Upgrade),
     /// Check the data directory of a node that does not run; exit 1 on damage.
     #[cfg(feature = "rocksdb")]
-    Verify(offline::Verify),
+    Verify(commands::offline::Verify),
     /// Show what is in the data directory of a node that does not run.
     #[cfg(feature = "rocksdb")]
-    Inspect(offline::Inspect),
+    Inspect(commands::offline::Inspect),
     /// Print what a shell needs to complete the command line of distkv.
-    Completion(completion::Completion),
+    Completion(commands::completion::Completion),
     /// Print the manual, or write all its pages.
-    Man(man::Manual),
+    Man(commands::man::Manual),
 }
 
 /// Does what a command line says, whose first word is the program's name; what the process is to exit with.
@@ -173,7 +149,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     match outcome {
         Ok(code) => u8::from(code != ExitCode::SUCCESS),
         Err(error) => {
-            report::say(&format!("error: {}: {error}", error.kind()));
+            output::report::say(&format!("error: {}: {error}", error.kind()));
             1
         }
     }

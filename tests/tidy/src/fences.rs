@@ -9,7 +9,7 @@ const UNSAFE: &[&str] = &[
     "bindings/c/src/handles.rs",
     "bindings/c/src/bytes.rs",
     "bindings/uniffi/src/direct.rs",
-    "examples/standalone/src/memory.rs",
+    "examples/standalone/src/malloc.rs",
     "kvcore/src/api/fork.rs",
     "python/src/buffer.rs",
     "python/src/thread_exit.rs",

@@ -13,7 +13,8 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::{Handle, Signals};
 
 use crate::config::Settings;
-use crate::{logging, memory, report};
+use crate::output::report;
+use crate::{logging, malloc};
 
 /// How often memory that has become free is given back to the system.
 const TIDYING: Duration = Duration::from_secs(60);
@@ -85,7 +86,7 @@ fn serve(config: NodeConfig, tell: SyncSender<Event>, events: &Receiver<Event>) 
     departed.on_ready(move || drop(tell.try_send(Event::Departed)));
     loop {
         match events.recv_timeout(TIDYING) {
-            Err(RecvTimeoutError::Timeout) => memory::give_back(),
+            Err(RecvTimeoutError::Timeout) => malloc::give_back(),
             Ok(Event::Started) => {}
             Ok(Event::Asked) | Err(RecvTimeoutError::Disconnected) => break,
             Ok(Event::Departed) => match departed.take() {

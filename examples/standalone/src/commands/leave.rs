@@ -9,10 +9,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use kvcore::api::{Client, Error, Kind, NodeId, Result, RingStatus};
 use serde::Serialize;
 
-use crate::config::Seconds;
-use crate::node_name::NodeName;
-use crate::report;
-use crate::target::{Hearing, PERIOD, Target};
+use crate::args::endpoints::{Hearing, PERIOD, Target};
+use crate::args::node_name::NodeName;
+use crate::args::seconds::Seconds;
+use crate::output::report;
 
 #[derive(Args)]
 pub struct Leave {

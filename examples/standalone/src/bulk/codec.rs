@@ -171,5 +171,5 @@ fn escaped(rest: &mut str::Bytes<'_>) -> Option<u8> {
 }
 
 #[cfg(test)]
-#[path = "line_test.rs"]
+#[path = "codec_test.rs"]
 mod tests;

@@ -9,9 +9,9 @@ use clap::Args;
 use kvcore::api::{Result, Retune, Tuning};
 use serde::Serialize;
 
-use crate::config::Seconds;
-use crate::target::Target;
-use crate::{draw, report};
+use crate::args::endpoints::Target;
+use crate::args::seconds::Seconds;
+use crate::output::{report, table};
 
 #[derive(Args)]
 pub struct Tune {
@@ -135,7 +135,7 @@ fn draw(tuning: &Tuning) -> String {
             "move rate",
             match tuning.move_rate {
                 0 => "0: each node's own".into(),
-                rate => format!("{} a second", draw::bytes(rate)),
+                rate => format!("{} a second", table::bytes(rate)),
             },
         ),
         ("dead node timeout", format!("{seconds} seconds")),

@@ -6,7 +6,7 @@ use std::io::Write;
 use kvcore::api::Inspection;
 use kvcore::api::{Error, MemberStatus, Result};
 
-use crate::draw;
+use super::table;
 
 /// Writes a result to stdout, now.
 ///
@@ -49,7 +49,7 @@ pub fn members(members: &[MemberStatus]) -> String {
             member.leaders.to_string(),
         ]
     });
-    draw::table(heading, rows)
+    table::table(heading, rows)
 }
 
 /// What is in a directory: the files, then the replicas, one a line under a heading.
@@ -101,7 +101,7 @@ pub fn inspection(inspection: &Inspection) -> String {
         ]
     });
     text.push('\n');
-    text.push_str(&draw::table(heading, rows));
+    text.push_str(&table::table(heading, rows));
     for finding in &inspection.findings {
         text.push_str(&format!("damage: {finding}\n"));
     }

@@ -7,9 +7,9 @@ use std::path::Path;
 use clap::ValueEnum;
 use kvcore::api::{Bytes, Error, Kind, Result};
 
-use crate::line::Format;
-use crate::part::Part;
-use crate::source::LINE_BYTES;
+use super::atomic_file::Part;
+use super::codec::Format;
+use super::source::LINE_BYTES;
 
 /// The whole lines of a `FILE.part`: what comes behind them may be a piece of one.
 #[derive(Debug, Default, PartialEq)]

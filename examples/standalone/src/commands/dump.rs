@@ -12,13 +12,13 @@ use indicatif::ProgressBar;
 use kvcore::api::{Bytes, Error, Kind, Pair, Result, Scan, ScanOptions};
 use serde::Serialize;
 
-use crate::beginning::Beginning;
-use crate::freshness::Freshness;
-use crate::line::Format;
-use crate::part::Part;
-use crate::sink::Sink;
-use crate::target::{Hearing, PERIOD, Target};
-use crate::{bar, report};
+use crate::args::consistency::Freshness;
+use crate::args::endpoints::{Hearing, PERIOD, Target};
+use crate::bulk::atomic_file::Part;
+use crate::bulk::codec::Format;
+use crate::bulk::partial_dump::Beginning;
+use crate::bulk::sink::Sink;
+use crate::output::{progress_bar, report};
 
 #[derive(Args)]
 pub struct Dump {
@@ -68,7 +68,7 @@ impl Dump {
         let scan = client.scan(self.options(beginning.last))?;
         // Lines and a bar on one terminal would be neither.
         let alone = self.file().is_none() && io::stdout().is_terminal();
-        let bar = if alone { ProgressBar::hidden() } else { bar::keys("dumping")? };
+        let bar = if alone { ProgressBar::hidden() } else { progress_bar::keys("dumping")? };
         let dumped = dump(&scan, self.format, &mut sink, &bar);
         bar.finish_and_clear();
         let Some(dumped) = dumped? else { return Ok(ExitCode::SUCCESS) };

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::Args;
 use kvcore::api::{NodeLoad, Result, RingStatus};
 
-use crate::target::Target;
-use crate::{draw, moves, report};
+use crate::args::endpoints::Target;
+use crate::output::{moves, report, table};
 
 /// With fewer columns than that beside a node's row, its bar gets a line of its own.
 const BESIDE: usize = 12;
@@ -24,7 +24,7 @@ impl Ring {
     pub fn run(self) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
         let ring = client.ring().wait()?;
-        let text = if self.json { report::json(&ring)? } else { draw(&ring, draw::columns()) };
+        let text = if self.json { report::json(&ring)? } else { draw(&ring, table::columns()) };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
     }
@@ -53,17 +53,17 @@ fn nodes(nodes: &[NodeLoad], columns: usize) -> String {
             node.zone.clone().unwrap_or_else(|| "-".into()),
             node.weight.to_string(),
             node.leaders.to_string(),
-            draw::bytes(node.bytes),
+            table::bytes(node.bytes),
         ]
     });
-    let rows: Vec<_> = draw::lines(heading, rows.chain(average(nodes))).collect();
+    let rows: Vec<_> = table::lines(heading, rows.chain(average(nodes))).collect();
     let held = held(nodes);
     let (taken, counted) = (widest(rows.iter()) + 2, widest(held.iter().skip(1)) + 1);
     let beside = columns >= taken + BESIDE + counted;
-    let room = draw::room(columns, counted + if beside { taken } else { 2 });
+    let room = table::room(columns, counted + if beside { taken } else { 2 });
     let scale = nodes.iter().map(|node| node.replicas.max(node.target)).max().unwrap_or_default();
     let bars = nodes.iter().map(|node| {
-        draw::bar(node.replicas as u64, Some(node.target as u64), scale as u64, room) + " "
+        table::bar(node.replicas as u64, Some(node.target as u64), scale as u64, room) + " "
     });
     let (heading, average) = (String::new(), " ".repeat(room + 1));
     let bars = std::iter::once(heading).chain(bars).chain(std::iter::once(average));
@@ -71,7 +71,7 @@ fn nodes(nodes: &[NodeLoad], columns: usize) -> String {
     for ((row, bar), held) in rows.iter().zip(bars).zip(held) {
         let bar = bar + &held;
         text.push_str(&match beside {
-            true => draw::pad(row, taken) + &bar,
+            true => table::pad(row, taken) + &bar,
             false => format!("{row}\n  {bar}"),
         });
         text.push('\n');
@@ -94,7 +94,7 @@ fn average(nodes: &[NodeLoad]) -> Option<[String; 7]> {
     let sum = nodes.iter().map(|node| node.bytes).fold(0, u64::saturating_add);
     let bytes = sum.checked_div(nodes.len() as u64)?;
     let [address, state, zone, weight] = [const { String::new() }; 4];
-    Some(["average".into(), address, state, zone, weight, leaders, draw::bytes(bytes)])
+    Some(["average".into(), address, state, zone, weight, leaders, table::bytes(bytes)])
 }
 
 /// What nodes have on average, None without nodes.

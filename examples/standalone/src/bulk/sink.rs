@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use kvcore::api::Result;
 
-use crate::part::Part;
+use super::atomic_file::Part;
 
 /// Takes what comes bit by bit.
 pub enum Sink {

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use kvcore::api::{Result, UpgradeStatus};
 
-use crate::target::Target;
-use crate::{draw, report};
+use crate::args::endpoints::Target;
+use crate::output::{report, table};
 
 #[derive(Subcommand)]
 pub enum Upgrade {
@@ -60,6 +60,6 @@ fn describe(status: &UpgradeStatus) -> String {
             member.supported.map_or_else(|| "no answer".into(), |level| level.to_string()),
         ]
     });
-    let table = draw::table(["NODE", "ADDRESS", "SUPPORTS"], rows);
+    let table = table::table(["NODE", "ADDRESS", "SUPPORTS"], rows);
     format!("feature level {}: {advice}\n\n{table}", status.level)
 }

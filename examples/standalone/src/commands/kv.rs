@@ -9,10 +9,10 @@ use clap::Args;
 use kvcore::api::{Bytes, CallOptions, Entry, Result, limits};
 use serde::Serialize;
 
-use crate::freshness::{self, Freshness};
-use crate::line::Object;
-use crate::report;
-use crate::target::Target;
+use crate::args::consistency::{self, Freshness};
+use crate::args::endpoints::Target;
+use crate::bulk::codec::Object;
+use crate::output::report;
 
 /// What must hold of a key for it to be changed.
 #[derive(Args)]
@@ -166,7 +166,7 @@ impl Members {
 
 fn found(key: &Bytes, entry: &Entry) -> Result<String> {
     let object = Object::of(key, Some(&entry.value), entry.revision);
-    report::json(&Found { object, consistency: freshness::name(entry.consistency) })
+    report::json(&Found { object, consistency: consistency::name(entry.consistency) })
 }
 
 fn bytes(argument: OsString) -> Bytes {

@@ -9,12 +9,12 @@ use indicatif::ProgressBar;
 use kvcore::api::{Error, Kind, Result};
 use serde::Serialize;
 
-use crate::batches::{Batches, Put};
-use crate::line::Format;
-use crate::progress::Progress;
-use crate::source::{Place, Source};
-use crate::target::Target;
-use crate::{bar, report};
+use crate::args::endpoints::Target;
+use crate::bulk::batches::{Batches, Put};
+use crate::bulk::checkpoint::Progress;
+use crate::bulk::codec::Format;
+use crate::bulk::source::{Place, Source};
+use crate::output::{progress_bar, report};
 
 /// A batch is sent when it has that many bytes, however few its lines are.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -59,7 +59,7 @@ impl Load {
         let (client, _) = self.target.connect()?;
         let begin = source.place();
         let mut batches = Batches::new(client, begin);
-        let bar = bar::bytes("loading", source.bytes())?;
+        let bar = progress_bar::bytes("loading", source.bytes())?;
         let loaded = self.load(&mut source, &mut batches, &mut progress, &bar);
         bar.finish_and_clear();
         if let Some(progress) = &mut progress {

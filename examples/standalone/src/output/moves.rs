@@ -2,7 +2,7 @@
 
 use kvcore::api::MoveStatus;
 
-use crate::draw;
+use super::table;
 
 /// How many moves are under way, and how far they are.
 pub fn headline(moves: &[MoveStatus]) -> String {
@@ -31,17 +31,17 @@ pub fn table(moves: &[MoveStatus], columns: usize) -> String {
         row(name, &end(&one.from), &end(&one.to), std::slice::from_ref(one))
     });
     let rows = each.chain(std::iter::once(row("all".into(), "", "", moves)));
-    let lines: Vec<_> = draw::lines(["PARTITION", "FROM", "TO", "SENT"], rows).collect();
+    let lines: Vec<_> = table::lines(["PARTITION", "FROM", "TO", "SENT"], rows).collect();
     let taken = lines.iter().map(|line| line.chars().count()).max().unwrap_or_default();
-    let room = draw::room(columns, taken + 2);
+    let room = table::room(columns, taken + 2);
     let sums = moves.iter().map(|one| sum(std::slice::from_ref(one)));
     let bars = sums
         .chain(std::iter::once(sum(moves)))
-        .map(|(sent, bytes)| draw::progress(sent, bytes, room));
+        .map(|(sent, bytes)| table::progress(sent, bytes, room));
     let bars = std::iter::once(String::new()).chain(bars);
     let lines = lines.iter().zip(bars);
     lines
-        .map(|(line, bar)| (draw::pad(line, taken) + "  " + &bar).trim_end().to_owned() + "\n")
+        .map(|(line, bar)| (table::pad(line, taken) + "  " + &bar).trim_end().to_owned() + "\n")
         .collect()
 }
 
@@ -57,7 +57,7 @@ fn sent(moves: &[MoveStatus]) -> String {
     match (sent, bytes) {
         // The leader that knows the size is not known; or there is nothing in the partition.
         (0, 0) => "-".into(),
-        (sent, bytes) => format!("{} of {}", draw::bytes(sent), draw::bytes(bytes)),
+        (sent, bytes) => format!("{} of {}", table::bytes(sent), table::bytes(bytes)),
     }
 }
 

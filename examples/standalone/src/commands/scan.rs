@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use clap::Args;
 use kvcore::api::{Bytes, Result, ScanOptions};
 
-use crate::freshness::Freshness;
-use crate::line::Format;
-use crate::sink::Sink;
-use crate::target::Target;
+use crate::args::consistency::Freshness;
+use crate::args::endpoints::Target;
+use crate::bulk::codec::Format;
+use crate::bulk::sink::Sink;
 
 #[derive(Args)]
 pub struct Scan {

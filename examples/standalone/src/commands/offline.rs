@@ -6,7 +6,8 @@ use std::process::ExitCode;
 use clap::Args;
 use kvcore::api::{self, Inspection, Result};
 
-use crate::{logging, report};
+use crate::logging;
+use crate::output::report;
 
 #[derive(Args)]
 pub struct Inspect {

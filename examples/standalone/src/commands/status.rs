@@ -6,9 +6,9 @@ use std::thread;
 use clap::Args;
 use kvcore::api::{self, CallOptions, Client, Kind, Result, RingStatus};
 
-use crate::draw::Screen;
-use crate::target::{Hearing, PERIOD, Target};
-use crate::{draw, moves, report};
+use crate::args::endpoints::{Hearing, PERIOD, Target};
+use crate::output::table::Screen;
+use crate::output::{moves, report, table};
 
 #[derive(Args)]
 pub struct Status {
@@ -33,7 +33,7 @@ impl Status {
         let text = if self.json {
             report::json(&status)?
         } else {
-            draw(&status, ring(&client)?.as_ref(), draw::columns())
+            draw(&status, ring(&client)?.as_ref(), table::columns())
         };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
@@ -59,7 +59,7 @@ fn watch(client: &Client) -> Result<()> {
         if let Some((status, ring)) = hearing.of(look(client))? {
             let line = moves::headline(&ring.moves);
             match &mut screen {
-                Some(screen) => screen.draw(&draw(&status, Some(&ring), draw::columns()))?,
+                Some(screen) => screen.draw(&draw(&status, Some(&ring), table::columns()))?,
                 None if line != said => report::print(line.as_bytes())?,
                 None => {}
             }

@@ -8,9 +8,9 @@ use clap::Args;
 use indicatif::HumanDuration;
 use kvcore::api::{self, Newcomer, Result};
 
-use crate::node_name::NodeName;
-use crate::target::Target;
-use crate::{draw, report};
+use crate::args::endpoints::Target;
+use crate::args::node_name::NodeName;
+use crate::output::{report, table};
 
 #[derive(Args)]
 pub struct Plan {
@@ -40,7 +40,7 @@ impl Plan {
         let without = self.without_node.iter().map(|node| node.of(&client));
         let without = without.collect::<Result<_>>()?;
         let plan = client.plan(with, without, options).wait()?;
-        let text = if self.json { report::json(&plan)? } else { draw(&plan, draw::columns()) };
+        let text = if self.json { report::json(&plan)? } else { draw(&plan, table::columns()) };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
     }
@@ -75,7 +75,7 @@ fn draw(plan: &api::Plan, columns: usize) -> String {
             "epoch {}, {count} {} to come, {} to send, about {}\n",
             plan.epoch,
             if count == 1 { "move" } else { "moves" },
-            draw::bytes(plan.bytes),
+            table::bytes(plan.bytes),
             HumanDuration(duration(plan.seconds)),
         ),
     };
@@ -83,10 +83,10 @@ fn draw(plan: &api::Plan, columns: usize) -> String {
         let end = |end: &Option<String>| end.clone().unwrap_or_else(|| "-".into());
         let moves = plan.moves.iter().map(|one| {
             let partition = one.partition.to_string();
-            [partition, end(&one.from), end(&one.to), draw::bytes(one.bytes)]
+            [partition, end(&one.from), end(&one.to), table::bytes(one.bytes)]
         });
         text.push('\n');
-        text.push_str(&draw::table(["PARTITION", "FROM", "TO", "BYTES"], moves));
+        text.push_str(&table::table(["PARTITION", "FROM", "TO", "BYTES"], moves));
     }
     text.push('\n');
     text.push_str(&nodes(&plan.nodes, columns));
@@ -96,7 +96,7 @@ fn draw(plan: &api::Plan, columns: usize) -> String {
 fn nodes(nodes: &[api::PlannedLoad], columns: usize) -> String {
     let scale = nodes.iter().map(|node| node.now.max(node.then)).max().unwrap_or_default() as u64;
     // The other columns: an id, three numbers under their headings, and what lies between.
-    let room = draw::room(columns, 16 + 3 + 4 + 6 + 4 * 2);
+    let room = table::room(columns, 16 + 3 + 4 + 6 + 4 * 2);
     let rows = nodes.iter().map(|node| {
         let (now, then) = (node.now as u64, node.then as u64);
         [
@@ -107,10 +107,10 @@ fn nodes(nodes: &[api::PlannedLoad], columns: usize) -> String {
                 Some(0) | None => "-".into(),
                 Some(change) => format!("{change:+}"),
             },
-            draw::bar(then, Some(now), scale, room),
+            table::bar(then, Some(now), scale, room),
         ]
     });
-    draw::table(["NODE", "NOW", "THEN", "CHANGE", ""], rows)
+    table::table(["NODE", "NOW", "THEN", "CHANGE", ""], rows)
 }
 
 /// An estimate, as a span of time; the longest there is for one beyond all reason.

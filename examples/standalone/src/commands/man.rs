@@ -8,8 +8,9 @@ use clap::{Args, CommandFactory};
 use clap_mangen::Man;
 use kvcore::api::{Error, Kind, Result};
 
-use crate::sink::Sink;
-use crate::{CommandLine, report};
+use crate::CommandLine;
+use crate::bulk::sink::Sink;
+use crate::output::report;
 
 #[derive(Args)]
 pub struct Manual {

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use kvcore::api::{Error, Kind, Result};
 
-use crate::part::{Part, beside};
-use crate::source::Place;
+use super::atomic_file::{Part, beside};
+use super::source::Place;
 
 /// How often it is written down.
 const PERIOD: Duration = Duration::from_millis(500);

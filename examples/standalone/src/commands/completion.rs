@@ -7,7 +7,7 @@ use clap_complete::aot;
 use kvcore::api::Result;
 
 use crate::CommandLine;
-use crate::sink::Sink;
+use crate::bulk::sink::Sink;
 
 #[derive(Args)]
 pub struct Completion {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use kvcore::api::{CallOptions, Client, ClientOptions, Result};
 
-use crate::config::Seconds;
+use super::seconds::Seconds;
 use crate::logging;
 
 /// Which cluster, and how patiently.

@@ -6,9 +6,9 @@ use clap::Args;
 use kvcore::api::Result;
 use serde::Serialize;
 
-use crate::node_name::NodeName;
-use crate::report;
-use crate::target::Target;
+use crate::args::endpoints::Target;
+use crate::args::node_name::NodeName;
+use crate::output::report;
 
 #[derive(Args)]
 pub struct Remove {

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use kvcore::api::{CallOptions, Client, Result};
 
-use crate::config::Seconds;
-use crate::node_name::NodeName;
-use crate::report;
-use crate::target::{PERIOD, Target};
+use crate::args::endpoints::{PERIOD, Target};
+use crate::args::node_name::NodeName;
+use crate::args::seconds::Seconds;
+use crate::output::report;
 
 #[derive(Args)]
 pub struct Check {

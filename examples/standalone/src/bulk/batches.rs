@@ -5,8 +5,8 @@ use std::thread;
 
 use kvcore::api::{Bytes, CallOptions, Client, Error, Op, Result, Revision};
 
-use crate::source::Place;
-use crate::target::{Hearing, PERIOD};
+use super::source::Place;
+use crate::args::endpoints::{Hearing, PERIOD};
 
 /// Batches under way at once.
 const AT_ONCE: usize = 8;

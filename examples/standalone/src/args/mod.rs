@@ -1,0 +1,6 @@
+//! Arguments that several commands share.
+
+pub mod consistency;
+pub mod endpoints;
+pub mod node_name;
+pub mod seconds;

@@ -1,0 +1,20 @@
+//! One module per command.
+
+pub mod completion;
+pub mod dump;
+pub mod health;
+pub mod kv;
+pub mod leave;
+pub mod load;
+pub mod man;
+#[cfg(feature = "rocksdb")]
+pub mod offline;
+pub mod plan;
+pub mod remove;
+pub mod ring;
+pub mod scan;
+pub mod serve;
+pub mod status;
+pub mod transfer;
+pub mod tune;
+pub mod upgrade;

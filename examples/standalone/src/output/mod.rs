@@ -1,0 +1,6 @@
+//! Formatting of results for terminals and scripts.
+
+pub mod moves;
+pub mod progress_bar;
+pub mod report;
+pub mod table;
