@@ -10,8 +10,8 @@ use kvcore::api::{
 
 use crate::client::{connect, patient};
 use crate::cluster::{Cluster, settled};
-use crate::patience::eventually;
-use crate::seat::Seat;
+use crate::node::Seat;
+use crate::wait::eventually;
 
 /// How long a partition may take to be led by another node, if it can be.
 const HANDED_ON: Duration = Duration::from_secs(1);

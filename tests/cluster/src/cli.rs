@@ -6,7 +6,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use crate::binary::binary;
-use crate::patience::eventually;
+use crate::wait::eventually;
 
 /// How a command ended, and what it said.
 #[derive(Debug)]

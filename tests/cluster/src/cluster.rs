@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use kvcore::api::{Node, NodeConfig};
 
-use crate::patience::eventually;
+use crate::environment::Stage;
+use crate::node::Seat;
 use crate::process::signal;
-use crate::seat::Seat;
-use crate::stage::Stage;
+use crate::wait::eventually;
 
 /// A few nodes in one cluster.
 pub struct Cluster {

@@ -15,7 +15,7 @@
 //! lets the disk fail, or on a [`Volume`], a small file system that it fills up, or on a [`Network`] from which it
 //! cuts the node off, or go by a [`Calendar`] that the story sets wrong. Clients may reach it through a [`Proxy`], which loses some of what it answers.
 //!
-//! What is too much for a node comes as a [`storm`] of writes, or from [`Scanners`] who read everything again and again.
+//! What is too much for a node comes as a [`workloads::overload`] of writes, or from [`Scanners`] who read everything again and again.
 //!
 //! What several callers see at once of a few keys is [`record`]ed, and [`check`] judges whether it can have happened
 //! one after the other.
@@ -30,49 +30,39 @@
 
 mod administration;
 mod binary;
-mod calendar;
+mod checks;
 mod cli;
 mod client;
 mod cluster;
 mod direct;
+mod environment;
+mod faults;
 mod footprint;
-mod history;
-mod linearizability;
-mod load;
-mod mix;
-mod network;
-mod patience;
-mod power;
+mod node;
 mod process;
-mod proxy;
 mod reader;
-mod recorder;
-mod scanners;
-mod seat;
-mod stage;
-mod store;
-mod storm;
-mod volume;
+mod wait;
+mod workloads;
 
 pub use binary::{binary, older};
-pub use calendar::Calendar;
+pub use checks::linearizability::{Call, KEYS, Number, Operation, check};
+pub use checks::recorder::{End, Keys, Mode, Progress, record};
 pub use cli::{Ran, Running, distkv, distkv_with};
 pub use client::{connect, partition_keys, patient};
 pub use cluster::Cluster;
 pub use direct::Direct;
+pub use environment::{Stage, unused_address};
+pub use faults::clock::Calendar;
+pub use faults::network::Network;
+pub use faults::power::Power;
+pub use faults::proxy::Proxy;
+pub use faults::volume::Volume;
 pub use footprint::{descriptors, disk, memory, peak_memory, processor, threads, written};
-pub use linearizability::{Call, KEYS, Number, Operation, check};
-pub use load::{Failed, Ledger, Load, Plan, value_of};
-pub use mix::{Figures, Mix, MixPlan, is_expected};
-pub use network::Network;
-pub use patience::{eventually, throughout};
-pub use power::Power;
+pub use node::Seat;
 pub use process::{Exit, Process, Ready};
-pub use proxy::Proxy;
 pub use reader::Reader;
-pub use recorder::{End, Keys, Mode, Progress, record};
-pub use scanners::Scanners;
-pub use seat::Seat;
-pub use stage::{Stage, unused_address};
-pub use storm::{Outcomes, storm};
-pub use volume::Volume;
+pub use wait::{eventually, throughout};
+pub use workloads::load::{Failed, Ledger, Load, Plan, value_of};
+pub use workloads::mix::{Figures, Mix, MixPlan, is_expected};
+pub use workloads::overload::{Outcomes, storm};
+pub use workloads::scanners::Scanners;

@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-use crate::patience::eventually;
+use crate::wait::eventually;
 
 /// How much of what a process said is looked at when its story has failed, in bytes.
 const TAIL: u64 = 16 * 1024;

@@ -10,9 +10,9 @@ use kvcore::metadata::{self, State};
 use kvcore::node::RingStatus;
 use kvcore::types::{GroupId, NodeId, PartitionId};
 
-use crate::callers::Seen;
+use crate::clients::Seen;
 use crate::machine::HostId;
-use crate::seats::{PARTITIONS, address, data_dir};
+use crate::nodes::{PARTITIONS, address, data_dir};
 
 /// Judges the keys of each round and partition as a whole.
 ///

@@ -7,14 +7,14 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 #![allow(clippy::indexing_slicing, clippy::print_stdout, missing_docs)]
 
-mod callers;
 mod checks;
+mod clients;
+mod faults;
 mod machine;
+mod nodes;
 mod partial;
 mod runs;
-mod seats;
-mod story;
-mod trouble;
+mod scenario;
 
 use std::backtrace::Backtrace;
 use std::io::Stderr;
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
         eprintln!("{}\n{why}", Backtrace::capture());
         machine::exit(101);
     }));
-    let told = story::tell(seed, &options);
+    let told = scenario::tell(seed, &options);
     println!("{}", serde_json::to_string(&told).unwrap());
     if let Some(file) = options.steps {
         let steps = machine::steps();

@@ -9,9 +9,9 @@ use kvcore::api::{CallOptions, Kind};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::callers::keys;
+use crate::clients::keys;
 use crate::machine::{self, Link};
-use crate::seats::Seat;
+use crate::nodes::Seat;
 
 /// How soon it must serve, with default timers.
 pub const LIMIT: Duration = Duration::from_secs(5);

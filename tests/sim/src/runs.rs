@@ -8,9 +8,9 @@ use std::thread;
 use std::time::Duration;
 
 use crate::Options;
+use crate::faults;
 use crate::machine;
-use crate::story::Told;
-use crate::trouble;
+use crate::scenario::Told;
 
 /// Seconds of real time that a story may take; most take three.
 const LONGEST: &str = "600";
@@ -152,7 +152,7 @@ impl Sum {
             return Err("no two replicas had applied the same: nothing was compared".into());
         }
         let missed: Vec<String> =
-            trouble::names().filter(|kind| !self.faults.contains_key(kind)).collect();
+            faults::names().filter(|kind| !self.faults.contains_key(kind)).collect();
         match options.quiet || options.seeds < MANY || missed.is_empty() {
             true => Ok(()),
             false => Err(format!("never happened: {}", missed.join(", "))),

@@ -1,7 +1,7 @@
 //! The laws of this repository that no compiler checks.
 //!
 //! Each law is a [`Rule`]: a name and a function from one file to what is wrong in it. The rules
-//! stand in files by subject: [`crates`] (which third-party crate may be named where), [`floors`]
+//! stand in files by subject: [`crates`] (which third-party crate may be named where), [`layers`]
 //! (who may import whom), [`fences`] (unsafe code, clocks, runtimes) and [`shape`] (names, sizes,
 //! docs). [`source`] is the small lexer under them, which tells code from comments, text and tests.
 //!
@@ -10,7 +10,7 @@
 
 pub mod crates;
 pub mod fences;
-pub mod floors;
+pub mod layers;
 pub mod shape;
 pub mod source;
 
@@ -54,7 +54,7 @@ impl Rule {
 pub const RULES: &[Rule] = &[
     Rule { name: "crate-in-its-floor", check: crates::in_their_floor },
     Rule { name: "bindings-use-the-api", check: crates::bindings_use_the_api },
-    Rule { name: "floors", check: floors::import_only_below },
+    Rule { name: "floors", check: layers::import_only_below },
     Rule { name: "pure", check: fences::no_runtime_and_no_clock },
     Rule { name: "unsafe-is-fenced", check: fences::unsafe_only_in_fences },
     Rule { name: "file-name", check: shape::telling_name },

@@ -9,10 +9,10 @@ use kvcore::api::{CallOptions, Client};
 use serde::{Deserialize, Serialize};
 
 use crate::Options;
-use crate::callers::{Callers, Seen, connect, keys, number};
+use crate::clients::{Callers, Seen, connect, keys, number};
+use crate::faults::Trouble;
 use crate::machine::{self, HostId};
-use crate::seats::{PARTITIONS, Seat, address};
-use crate::trouble::Trouble;
+use crate::nodes::{PARTITIONS, Seat, address};
 use crate::{checks, partial};
 
 /// For how long there is trouble.

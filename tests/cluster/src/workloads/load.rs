@@ -13,8 +13,8 @@ use parking_lot::{Condvar, Mutex};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::patience::eventually;
 use crate::reader::Reader;
+use crate::wait::eventually;
 
 /// How a writer pauses after a failed write, so as not to spin while nobody can answer.
 const PAUSE: Duration = Duration::from_millis(20);

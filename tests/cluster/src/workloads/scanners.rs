@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kvcore::api::{Bytes, CallOptions, Client, ScanOptions};
 
-use crate::patience::eventually;
+use crate::wait::eventually;
 
 /// How long a step may take: nobody is to give up on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);

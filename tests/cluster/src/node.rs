@@ -7,15 +7,15 @@ use std::time::Duration;
 use kvcore::api::{Client, MemberStatus, NodeId, PartitionId, RingStatus, Status};
 
 use crate::binary::binary;
-use crate::calendar::Calendar;
 use crate::cli::distkv;
 use crate::client::connect;
 use crate::direct::Direct;
-use crate::network::Network;
-use crate::power::Power;
+use crate::environment::unused_address;
+use crate::faults::clock::Calendar;
+use crate::faults::network::Network;
+use crate::faults::power::Power;
+use crate::faults::volume::Volume;
 use crate::process::{Exit, Process, Ready};
-use crate::stage::unused_address;
-use crate::volume::Volume;
 
 /// How long a start may take: a debug build, on a machine with other things to do.
 const START: Duration = Duration::from_secs(60);

@@ -16,7 +16,7 @@ use std::sync::OnceLock;
 
 use tempfile::NamedTempFile;
 
-use crate::store::{Store, Tear};
+use super::store::{Store, Tear};
 
 /// The directory of one seat, and what of it is durable.
 ///

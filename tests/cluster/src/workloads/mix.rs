@@ -15,9 +15,9 @@ use parking_lot::{Condvar, Mutex};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::history::{History, Verdict, written};
-use crate::patience::eventually;
+use crate::checks::history::{History, Verdict, written};
 use crate::reader::Reader;
+use crate::wait::eventually;
 
 /// How a writer pauses after a failed call, so as not to spin while nobody can answer.
 const PAUSE: Duration = Duration::from_millis(20);

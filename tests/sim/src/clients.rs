@@ -16,7 +16,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::machine;
-use crate::seats::PARTITIONS;
+use crate::nodes::PARTITIONS;
 
 /// How long one call may take: a write that takes longer may be done at any time.
 const CALL: Duration = Duration::from_secs(2);

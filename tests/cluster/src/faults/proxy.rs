@@ -10,8 +10,8 @@ use std::{process, thread};
 
 use socket2::SockRef;
 
-use crate::network::{owns, ports};
-use crate::stage::unused_address;
+use super::network::{owns, ports};
+use crate::environment::unused_address;
 
 /// Bytes of the head of an HTTP/2 frame: its length, its type, flags and its stream (RFC 9113, section 4.1).
 const HEAD: usize = 9;

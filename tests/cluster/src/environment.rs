@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use parking_lot::{Condvar, Mutex};
 use tempfile::TempDir;
 
-use crate::seat::Seat;
+use crate::node::Seat;
 
 /// Stories that may run at once in one test program: each may have four nodes.
 const STORIES: usize = 3;

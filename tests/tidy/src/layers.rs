@@ -34,7 +34,7 @@ pub fn import_only_below(file: &File) -> Vec<(usize, String)> {
     let Some(own) = height(floor) else {
         return vec![(
             1,
-            format!("`{floor}` is not a floor of the house: see tests/tidy/src/floors.rs"),
+            format!("`{floor}` is not a floor of the house: see tests/tidy/src/layers.rs"),
         )];
     };
     let tokens = file.tokens();

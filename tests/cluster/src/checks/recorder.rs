@@ -12,8 +12,8 @@ use kvcore::types::Token;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::linearizability::{Call, KEYS, Number, Operation};
-use crate::patience::eventually;
+use super::linearizability::{Call, KEYS, Number, Operation};
+use crate::wait::eventually;
 
 /// How long one call may take: a write that takes longer may be done at any time.
 const CALL: Duration = Duration::from_secs(1);

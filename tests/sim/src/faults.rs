@@ -11,8 +11,8 @@ use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::machine::{self, Faults, HostId, Link};
-use crate::seats::{PARTITIONS, Seat};
-use crate::story::whole;
+use crate::nodes::{PARTITIONS, Seat};
+use crate::scenario::whole;
 
 /// The shortest time between two troubles.
 const PAUSE: Duration = Duration::from_millis(50);

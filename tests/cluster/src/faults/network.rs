@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::seat::Seat;
+use crate::node::Seat;
 
 /// The relays of a few seats.
 #[derive(Clone, Default)]

@@ -1,0 +1,6 @@
+//! Load generators.
+
+pub mod load;
+pub mod mix;
+pub mod overload;
+pub mod scanners;
