@@ -1,5 +1,4 @@
-//! Which crate may be named where: a third-party crate that shapes everything it touches is kept in
-//! one floor, so that replacing it means rewriting that floor and nothing else.
+//! Confines openraft, RocksDB and tonic to one layer each, so that replacing one changes only that layer.
 
 use crate::source::{File, Token};
 

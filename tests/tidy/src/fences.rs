@@ -1,5 +1,4 @@
-//! What is fenced in: unsafe code, and, for what must be the same on every replica, time and the
-//! runtime.
+//! Confines unsafe code to listed files, and keeps clocks and the runtime out of deterministic code.
 
 use crate::source::File;
 

@@ -1,87 +1,89 @@
-//! Who may import whom inside the core: a floor names only floors below it, never its neighbour.
-//!
-//! Tests are free: they may furnish a floor with whatever they like.
+//! Import order: a module may name only lower layers, so there is no cycle between folders. Tests are exempt.
 
 use crate::crates::modules_after;
 use crate::source::{File, Token};
 
-/// The house, by height. A new floor gets its line here, or nothing in it passes.
-const HEIGHTS: &[(&str, u8)] = &[
-    ("types", 0),
-    ("placement", 1),
-    ("engine", 1),
-    ("wal", 1),
-    ("rpc", 2),
-    ("raft", 3),
-    ("client", 3),
-    ("partition", 4),
-    ("metadata", 4),
-    ("node", 5),
-    ("api", 6),
+/// For a crate and a module in it (none for the root): its children, lowest layer first. Names that share a layer may
+/// not import each other. A file that is not listed is below all listed ones.
+const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
+    (
+        CORE,
+        None,
+        &[
+            "types",
+            "placement engine wal",
+            "rpc",
+            "raft client",
+            "partition metadata",
+            "node",
+            "api",
+        ],
+    ),
+    (CORE, Some("rpc"), &["link", "grpc", "pool", "fuzzing"]),
+    (CORE, Some("raft"), &["snapshot", "storage", "replication", "group", "fuzzing"]),
+    (
+        CORE,
+        Some("node"),
+        &[
+            "storage",
+            "host",
+            "context",
+            "health",
+            "replicas rebalance",
+            "admin",
+            "service",
+            "lifecycle",
+        ],
+    ),
+    ("examples/standalone/src/", None, &["args output", "config bulk", "commands"]),
 ];
-
-fn height(floor: &str) -> Option<u8> {
-    HEIGHTS.iter().find(|(name, _)| *name == floor).map(|(_, height)| *height)
-}
+const CORE: &str = "kvcore/src/";
 
 /// No import goes up or sideways.
 pub fn import_only_below(file: &File) -> Vec<(usize, String)> {
-    let Some(inside) = file.path().strip_prefix("kvcore/src/") else { return Vec::new() };
-    if !file.is_rust() || inside == "lib.rs" || file.is_test() {
-        return Vec::new();
-    }
-    let floor = inside.split(['/', '.']).next().unwrap_or_default();
-    let Some(own) = height(floor) else {
-        return vec![(
-            1,
-            format!("`{floor}` is not a floor of the house: see tests/tidy/src/layers.rs"),
-        )];
-    };
-    let tokens = file.tokens();
-    let depth = module_depth(inside);
     let mut found = Vec::new();
-    for (at, token) in tokens.iter().enumerate() {
-        let Some(rest) = root_of_path(&tokens, at, depth) else { continue };
-        for (module, line) in modules_after(rest, token.line) {
-            let Some(other) = height(module) else { continue };
-            if module != floor && other >= own {
-                let direction = if other == own { "its neighbour" } else { "a floor above it" };
-                found.push((
-                    line,
-                    format!(
-                        "`{floor}` (floor {own}) imports `{module}` (floor {other}), {direction}"
-                    ),
-                ));
+    if !file.is_rust() || file.is_test() || file.stem() == "lib" {
+        return found;
+    }
+    let tokens = file.tokens();
+    for (root, parent, layers) in LAYERS {
+        let Some(inside) = file.path().strip_prefix(root) else { continue };
+        let module: Vec<_> =
+            inside.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
+        let Some([name, below @ ..]) = module.strip_prefix(parent.as_slice()) else { continue };
+        let height = |name: &str| {
+            layers.iter().position(|layer| layer.split(' ').any(|listed| listed == name))
+        };
+        if height(name).is_none() && !below.is_empty() {
+            found.push((1, format!("`{name}` has no layer: add it to tests/tidy/src/layers.rs")));
+        }
+        for (at, token) in tokens.iter().enumerate() {
+            let Some(rest) = path_from(*parent, &tokens, at, below.len() + 1) else { continue };
+            for (other, line) in modules_after(rest, token.line) {
+                if other != *name && height(other).is_some() && height(other) >= height(name) {
+                    found
+                        .push((line, format!("`{name}` imports `{other}`, which is not below it")));
+                }
             }
         }
     }
     found
 }
 
-/// How many modules deep a file is: 1 for `wal/mod.rs`, 2 for `wal/writer.rs`.
-fn module_depth(inside: &str) -> usize {
-    inside.split('/').count() - usize::from(inside.ends_with("mod.rs"))
-}
-
-/// If a path starts at this token and leads to the root of the crate (`crate`, or enough `super`s),
-/// what follows the root.
-fn root_of_path<'t, 's>(
+/// If a path starts at this token and leads to `parent`, by name or by `depth` times `super`: the rest of the path.
+fn path_from<'t, 's>(
+    parent: Option<&str>,
     tokens: &'t [Token<'s>],
     at: usize,
     depth: usize,
 ) -> Option<&'t [Token<'s>]> {
-    let before = at.checked_sub(1).and_then(|index| tokens.get(index));
-    let starts = before.is_none_or(|token| token.text != "::");
-    match tokens.get(at)?.text {
-        "crate" => tokens.get(at + 1..),
-        "super" if starts => {
-            let rest = tokens.get(at..)?;
+    let (before, rest) = tokens.split_at_checked(at)?;
+    match (rest.first()?.text, parent) {
+        ("crate", None) => rest.get(1..),
+        ("crate", Some(parent)) if rest.get(2)?.text == parent => rest.get(3..),
+        ("super", _) if before.last().is_none_or(|token| token.text != "::") => {
             let supers = rest.iter().step_by(2).take_while(|token| token.text == "super").count();
-            if supers < depth {
-                return None;
-            }
-            // Past the last `super`, at its `::`.
-            rest.get(2 * supers - 1..)
+            rest.get(2 * supers - 1..).filter(|_| supers == depth)
         }
         _ => None,
     }
@@ -113,6 +115,8 @@ mod tests {
         assert_eq!(lines("kvcore/src/wal/a.rs", "pub use crate::rpc::Peer;"), [1]);
         assert_eq!(lines("kvcore/src/wal/a.rs", "f(crate::node::port())"), [1]);
         assert_eq!(lines("kvcore/src/attic/a.rs", ""), [1]);
+        assert_eq!(lines("kvcore/src/raft/storage/a.rs", "use crate::raft::group::Group;"), [1]);
+        assert_eq!(lines("kvcore/src/raft/lease.rs", "use super::group::Group;"), [1]);
     }
 
     #[test]

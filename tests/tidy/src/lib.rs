@@ -1,12 +1,8 @@
-//! The laws of this repository that no compiler checks.
+//! Repository rules that the compiler does not check.
 //!
-//! Each law is a [`Rule`]: a name and a function from one file to what is wrong in it. The rules
-//! stand in files by subject: [`crates`] (which third-party crate may be named where), [`layers`]
-//! (who may import whom), [`fences`] (unsafe code, clocks, runtimes) and [`shape`] (names, sizes,
-//! docs). [`source`] is the small lexer under them, which tells code from comments, text and tests.
-//!
-//! `tests/tree.rs` applies them all to the repository. A law is changed here and in the review that
-//! goes with it, never by an exception in the place that breaks it.
+//! Each [`Rule`] maps one file to its violations: [`crates`] (where a dependency may be used), [`layers`] (import order),
+//! [`fences`] (unsafe code, clocks, runtimes) and [`shape`] (names, sizes, headers). [`source`] is the lexer under them.
+//! `tests/tree.rs` applies them to the repository. There are no per-file exceptions: change the rule instead.
 
 pub mod crates;
 pub mod fences;
@@ -52,14 +48,14 @@ impl Rule {
 
 /// All rules, in the order in which they are applied.
 pub const RULES: &[Rule] = &[
-    Rule { name: "crate-in-its-floor", check: crates::in_their_floor },
+    Rule { name: "crate-in-its-layer", check: crates::in_their_floor },
     Rule { name: "bindings-use-the-api", check: crates::bindings_use_the_api },
-    Rule { name: "floors", check: layers::import_only_below },
+    Rule { name: "layers", check: layers::import_only_below },
     Rule { name: "pure", check: fences::no_runtime_and_no_clock },
     Rule { name: "unsafe-is-fenced", check: fences::unsafe_only_in_fences },
     Rule { name: "file-name", check: shape::telling_name },
     Rule { name: "file-size", check: shape::bounded_size },
-    Rule { name: "folder-story", check: shape::folder_tells_its_story },
+    Rule { name: "folder-doc", check: shape::folder_tells_its_story },
     Rule { name: "file-doc", check: shape::begins_with_docs },
     Rule { name: "no-workplace", check: shape::no_trace_of_the_workplace },
 ];
@@ -87,7 +83,7 @@ mod tests {
         assert_eq!(found.len(), 1, "{found:?}");
         let violation = &found[0];
         assert_eq!((violation.path.as_str(), violation.line), ("kvcore/src/wal/mod.rs", 6));
-        assert!(violation.message.starts_with("crate-in-its-floor: `rocksdb`"), "{violation:?}");
+        assert!(violation.message.starts_with("crate-in-its-layer: `rocksdb`"), "{violation:?}");
     }
 
     /// One bad and one good example for each rule: no rule is there that cannot fail.
@@ -97,7 +93,7 @@ mod tests {
         let fine = "x\n".repeat(500);
         let examples: &[(&str, &str, &str, &str, &str)] = &[
             (
-                "crate-in-its-floor",
+                "crate-in-its-layer",
                 "kvcore/src/node/a.rs",
                 "use openraft::Raft;",
                 "kvcore/src/raft/a.rs",
@@ -111,7 +107,7 @@ mod tests {
                 "use kvcore::api::Node;",
             ),
             (
-                "floors",
+                "layers",
                 "kvcore/src/wal/a.rs",
                 "use crate::engine::Engine;",
                 "kvcore/src/wal/a.rs",
@@ -134,7 +130,7 @@ mod tests {
             ("file-name", "kvcore/src/node/utils.rs", "", "kvcore/src/node/host.rs", ""),
             ("file-size", "kvcore/src/wal/a.rs", &long, "kvcore/src/wal/a.rs", &fine),
             (
-                "folder-story",
+                "folder-doc",
                 "kvcore/src/wal/mod.rs",
                 "//! Short.\n",
                 "kvcore/src/wal/mod.rs",

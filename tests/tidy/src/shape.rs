@@ -1,4 +1,4 @@
-//! The shape of files: names that say something, sizes a reader can hold, docs at the door.
+//! Rules for file names, file sizes and module headers.
 
 use crate::source::File;
 
@@ -24,7 +24,7 @@ pub fn telling_name(file: &File) -> Vec<(usize, String)> {
     let names = file.folders().chain([file.stem()]);
     names
         .filter(|name| EMPTY_NAMES.contains(&name.to_ascii_lowercase().as_str()))
-        .map(|name| (1, format!("`{name}` says nothing: name the noun that is inside")))
+        .map(|name| (1, format!("`{name}` is too general: name the file after its contents")))
         .collect()
 }
 
@@ -38,10 +38,7 @@ pub fn bounded_size(file: &File) -> Vec<(usize, String)> {
     if lines <= MAX_LINES {
         return Vec::new();
     }
-    vec![(
-        1,
-        format!("{lines} lines without tests, at most {MAX_LINES}: which second noun is in here?"),
-    )]
+    vec![(1, format!("{lines} lines without tests, at most {MAX_LINES}: split the file"))]
 }
 
 /// Each folder of the core tells its story in the doc of its `mod.rs`.
@@ -56,7 +53,7 @@ pub fn folder_tells_its_story(file: &File) -> Vec<(usize, String)> {
     vec![(
         1,
         format!(
-            "a folder's mod.rs begins with its story, {MIN_STORY} lines of `//!` or more; here {story}"
+            "a folder's mod.rs begins with module docs, {MIN_STORY} lines of `//!` or more; here {story}"
         ),
     )]
 }
