@@ -1,4 +1,4 @@
-//! What a log entry does to the map: deterministic, on every node alike.
+//! Applies log entries to the cluster metadata. Deterministic, so all nodes reach the same state.
 
 use std::sync::Arc;
 

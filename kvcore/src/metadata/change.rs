@@ -1,5 +1,7 @@
-//! What can be asked of metadata, and what it answers. Both travel between nodes and lie in logs, so
-//! variants and fields are only ever added, at the end.
+//! Metadata commands, their results and their encoding.
+//!
+//! Both are sent between nodes, and commands are stored in logs, so variants and fields may only be
+//! appended.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -276,12 +278,17 @@ fn parse<T: DeserializeOwned>(bytes: &[u8], rest: &[u8]) -> Result<T> {
         Some((&FORMAT, bytes)) => postcard::from_bytes(bytes),
         Some((&OLDEST, bytes)) => postcard::from_bytes(&[bytes, rest].concat()),
         other => {
-            return Err(Error::new(Kind::Unsupported, "metadata of an unknown format")
-                .with("format", other.map_or(0, |(format, _)| *format))
-                .with("known", FORMAT));
+            return Err(Error::new(
+                Kind::Unsupported,
+                "cluster metadata has an unknown format; check this node's version",
+            )
+            .with("format", other.map_or(0, |(format, _)| *format))
+            .with("known", FORMAT));
         }
     };
-    parsed.map_err(|error| Error::new(Kind::Corruption, "metadata does not parse").because(error))
+    parsed.map_err(|error| {
+        Error::new(Kind::Corruption, "cluster metadata cannot be decoded").because(error)
+    })
 }
 
 coded!(Change, Decision);

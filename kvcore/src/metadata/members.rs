@@ -1,4 +1,5 @@
-//! Who is in: how the map changes when nodes come, go and die.
+//! Membership changes in the cluster metadata: nodes that join, leave, are removed or are marked
+//! dead. The id of a removed node is never accepted again.
 
 use super::change::{Decision, NewMember};
 use super::state::{State, refused};
@@ -16,12 +17,12 @@ impl State {
             return refused(Kind::Unavailable, "the feature level was raised during the join");
         }
         if !self.founded() {
-            return refused(Kind::Unavailable, "the cluster has not been founded yet");
+            return refused(Kind::Unavailable, "the cluster has not been bootstrapped yet");
         }
         if self.removed.contains(&member.node) {
             return refused(
                 Kind::InvalidArgument,
-                "the node was removed from the cluster; with an empty data directory it is a new one",
+                "the node was removed from the cluster; rejoin with an empty data directory",
             );
         }
         if let Some(known) = self.members.get_mut(&member.node) {
@@ -35,7 +36,10 @@ impl State {
         }
         if let Some(gone) = replaces.and_then(|gone| self.members.get(&gone)) {
             if gone.address != member.address {
-                return refused(Kind::Unavailable, "the member to be replaced is elsewhere by now");
+                return refused(
+                    Kind::Unavailable,
+                    "the member to be replaced has changed its address",
+                );
             }
             let gone = gone.node;
             self.expel(gone);
@@ -74,9 +78,10 @@ impl State {
         match self.members.get_mut(&node) {
             None => self.gone(node),
             Some(member) if member.leaving => Decision::Done,
-            Some(_) if !others => {
-                refused(Kind::InvalidArgument, "nobody would be left to hold what it holds")
-            }
+            Some(_) if !others => refused(
+                Kind::InvalidArgument,
+                "no other member can take over this node's replicas; add a node first",
+            ),
             Some(member) => {
                 // What is on its way to it arrives first: its group may have let it in by now, and would lack it.
                 member.leaving = true;

@@ -1,12 +1,17 @@
-//! Floor 4: who is in the cluster, and who holds what.
+//! Layer 4: cluster metadata, that is, membership and replica placement.
 //!
-//! One small Raft group, of which every node is a member, decides this for all: up to five vote, the
-//! rest listen, so every node has the whole map. The [`State`] holds the members, the placement table
-//! at its epoch, and the moves that have begun; a [`Change`] is the only way to alter it, and what it
-//! came to is a [`Decision`]. Each replica publishes its state to the node around it ([`Watch`]).
+//! One small Raft group holds the metadata. Every node belongs to it and has a full copy: up to
+//! five are voters, the rest are learners.
 //!
-//! The ring only proposes; here it is decided; the partitions' own groups then carry it out. All
-//! progress of a move is kept here, so whoever leads the group next goes on from there.
+//! - `state`, `members`: the [`State`] (members, the placement table and its epoch, moves in
+//!   progress) and its transitions.
+//! - `change`: a [`Change`] is the only way to alter the state, and results in a [`Decision`].
+//! - `apply`: applies committed changes.
+//! - `replica`: this node's replica of the group.
+//! - `watch`: publishes the state to the rest of the node ([`Watch`]).
+//!
+//! The placement ring proposes moves, this group commits them, and the partitions' groups execute
+//! them. All progress of a move is stored here, so a new leader resumes it after failover.
 
 mod apply;
 mod change;

@@ -1,4 +1,4 @@
-//! This node's membership in the metadata group.
+//! This node's replica of the metadata group.
 
 use std::sync::Arc;
 
@@ -121,7 +121,7 @@ impl Metadata {
     pub async fn decide(&self, change: &Change) -> Result<Decision> {
         match self.group().propose(change.encode()?).await? {
             Reply::Bytes(bytes) => Decision::decode(&bytes)?.into_result(),
-            _ => Err(Error::internal("a change was answered with something else")),
+            _ => Err(Error::internal("unexpected reply type for a metadata change")),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The map of the cluster, and the rules by which it changes. Pure: no I/O, no clock.
+//! The cluster metadata and its state transitions. Pure: no I/O and no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -199,7 +199,7 @@ impl State {
         if self.founded() {
             return match self.cluster == cluster {
                 true => Decision::Done,
-                false => refused(Kind::WrongCluster, "the cluster has been founded before"),
+                false => refused(Kind::WrongCluster, "the cluster is already bootstrapped"),
             };
         }
         if let Err(error) = config.validate() {
@@ -235,7 +235,7 @@ impl State {
             return refused(Kind::NotFound, "no such partition");
         };
         if self.moves.contains_key(&partition) {
-            return refused(Kind::Unavailable, "the partition has a move under way");
+            return refused(Kind::Unavailable, "the partition has a move in progress; retry later");
         }
         let held = |node: NodeId| assignment.replicas.iter().any(|replica| replica.node == node);
         let leaving = match remove {
@@ -247,13 +247,13 @@ impl State {
         };
         match add {
             Some(node) if !self.members.get(&node).is_some_and(Member::stays) => {
-                return refused(Kind::NotFound, "no such member that stays");
+                return refused(Kind::NotFound, "the target node is leaving, dead or not a member");
             }
             Some(node) if held(node) => {
                 return refused(Kind::InvalidArgument, "the node holds the partition already");
             }
             None if leaving.is_none() => {
-                return refused(Kind::InvalidArgument, "a move moves something");
+                return refused(Kind::InvalidArgument, "a move must add or remove a replica");
             }
             None if assignment.replicas.len() < 2 => {
                 return refused(Kind::InvalidArgument, "the last replica cannot leave");
@@ -290,11 +290,14 @@ impl State {
     fn abort(&mut self, partition: PartitionId, step: Move) -> Decision {
         if step.lost {
             // What it replaces is damaged, and by now deleted.
-            return refused(Kind::InvalidArgument, "a damaged replica cannot come back");
+            return refused(
+                Kind::InvalidArgument,
+                "cannot abort the replacement of a corrupt replica",
+            );
         }
         if self.moves.get(&partition) == Some(&step) {
             if self.bound.contains_key(&partition) {
-                return refused(Kind::Unavailable, "the group may have followed the move already");
+                return refused(Kind::Unavailable, "the group may already have applied the move");
             }
             self.moves.remove(&partition);
             self.advance();
@@ -305,12 +308,15 @@ impl State {
     fn replace(&mut self, partition: PartitionId, damaged: ReplicaId) -> Decision {
         if let Some(step) = self.moves.get(&partition).copied() {
             let Some(coming) = step.add.filter(|coming| coming.id == damaged) else {
-                return refused(Kind::Unavailable, "the partition has a move under way");
+                return refused(
+                    Kind::Unavailable,
+                    "the partition has a move in progress; retry later",
+                );
             };
             // It may have a vote by now, which must not be forgotten. Damaged or not, the others can make the
             // move or release it; then it is replaced like any other.
             if self.bound.contains_key(&partition) {
-                return refused(Kind::Unavailable, "the group may have followed the move already");
+                return refused(Kind::Unavailable, "the group may already have applied the move");
             }
             let add = Some(Replica { id: self.issue(), ..coming });
             self.moves.insert(partition, Move { add, ..step });
@@ -327,11 +333,14 @@ impl State {
         let others = assignment.replicas.iter().filter(|replica| replica.id != damaged);
         let alive = |replica: &&Replica| self.members.get(&replica.node).is_some_and(|m| !m.dead);
         if assignment.replicas.len() < 2 {
-            return refused(Kind::InvalidArgument, "no other replica has what is lost");
+            return refused(Kind::InvalidArgument, "cannot rebuild the partition's only replica");
         }
         // The change could not be agreed on, and what is left of the damaged one would be deleted.
         if others.filter(alive).count() * 2 <= assignment.replicas.len() {
-            return refused(Kind::InvalidArgument, "the other replicas are no majority");
+            return refused(
+                Kind::InvalidArgument,
+                "cannot rebuild the replica: the other live replicas are not a quorum",
+            );
         }
         let (remove, node) = (Some(*leaving), leaving.node);
         let add = Some(Replica { id: self.issue(), node });
@@ -349,13 +358,13 @@ impl State {
         if self.moves.get(&partition).copied() == step && self.destined(partition) == destined {
             return Decision::Done;
         }
-        refused(Kind::Unavailable, "the map has changed")
+        refused(Kind::Unavailable, "the cluster metadata changed concurrently")
     }
 
     fn bind(&mut self, partition: PartitionId, step: Move, destined: &[Replica]) -> Decision {
         let stranger = |coming: Replica| !self.members.contains_key(&coming.node);
         if !self.bound.contains_key(&partition) && step.add.is_some_and(stranger) {
-            return refused(Kind::Unavailable, "the node that the move leads to is no member");
+            return refused(Kind::Unavailable, "the target node of the move is not a member");
         }
         let confirmed = self.confirm(partition, Some(step), destined);
         if confirmed == Decision::Done {

@@ -1,4 +1,4 @@
-//! How the map reaches the node around it.
+//! Publishes the latest applied cluster metadata to the rest of the node.
 
 use std::sync::Arc;
 

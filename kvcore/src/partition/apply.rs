@@ -1,4 +1,4 @@
-//! What a log entry does to a partition: deterministic, on every replica alike.
+//! Applies log entries to a partition. Deterministic, so all replicas reach the same state.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -62,9 +62,12 @@ impl<'a> Entry<&'a [u8]> {
             [FORMAT | WITH_BATCHES, rest @ ..] => (0, rest),
             [WITH_LEVEL, level, rest @ ..] => (level::known((*level).into())?, rest),
             _ => {
-                return Err(Error::new(Kind::Unsupported, "log entry of an unknown format")
-                    .with("format", payload.first().unwrap_or(&0))
-                    .with("known", WITH_LEVEL));
+                return Err(Error::new(
+                    Kind::Unsupported,
+                    "log entry has an unknown format; check this node's version",
+                )
+                .with("format", payload.first().unwrap_or(&0))
+                .with("known", WITH_LEVEL));
             }
         };
         let entry = postcard::from_bytes(rest).map_err(|error| {

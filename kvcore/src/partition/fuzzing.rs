@@ -1,4 +1,4 @@
-//! What this floor reads from the log and from the engine, opened for `tests/fuzz` and nobody else.
+//! Exposes the decoders for log entries and stored records to `tests/fuzz` only.
 
 use bytes::Bytes;
 use serde::Serialize;

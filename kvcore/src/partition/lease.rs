@@ -1,9 +1,10 @@
-//! The lease before a read that trusts clocks: whether a quorum has confirmed the leader not long ago.
+//! The check before a lease read: has a quorum confirmed the leader recently enough?
 //!
-//! Followers do not vote for another leader for a while after they have heard of this one (Ongaro's thesis,
-//! section 6.4.1). The leader counts from when it sent what a quorum has answered, and stops well before
-//! they do, so that clocks may differ a little in rate. Raft's own clock stands still while the machine
-//! sleeps, and theirs do not; so a lease is only good if boot time went on no faster than that clock.
+//! After hearing from a leader, followers refuse to vote for another for a period (Ongaro's thesis,
+//! section 6.4.1). The leader measures its lease from when it sent the request that a quorum
+//! acknowledged, and ends it well before that period to tolerate clock drift. Raft's clock stops
+//! during system suspend while the followers' clocks keep running, so a lease is valid only if boot
+//! time has advanced no faster than Raft's clock.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
-//! Log time, as a leader carries it on.
+//! How a leader advances log time, the largest timestamp of any entry.
 //!
-//! It is the largest time that any entry has said, and so it never goes back: what was forgotten because its time was
-//! over stays refused. After a leader whose calendar was years ahead, log time is so for good. It does no harm then:
-//! it runs on from there, so that answers are still forgotten, and clients are told what time it is (`client::session`).
+//! Log time never decreases, so a command whose session record has expired stays rejected. A leader
+//! whose wall clock is years ahead moves log time forward permanently. That is harmless: log time
+//! keeps advancing from there, so cached responses still expire, and clients are told the current
+//! log time (`client::session`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

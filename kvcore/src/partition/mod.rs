@@ -1,14 +1,18 @@
-//! Floor 4: one partition's keys.
+//! Layer 4: the replicated key-value state of one partition.
 //!
-//! A [`Replica`] is this node's copy of one partition. Commands that wait at the same moment become
-//! one log entry; the group gets it to a majority; and `apply` turns it, on every replica alike, into
-//! one engine batch: the values, the revision counter and the answers that make a retry harmless
-//! (`sessions`). Reads ask the group for proof that this replica still leads, one proof for all that
-//! wait (`read`), or trust its `lease`, and then go straight to the engine; those of more than one key
-//! look at one `moment` of it.
+//! A [`Replica`] (`replica`) is this node's copy of a partition.
 //!
-//! What is stored: under each key its value behind the 8 bytes of its revision; beside the data, the
-//! partition's counter and log time, and one record for each answer that may still be asked for.
+//! - Writes: `propose` batches waiting commands into one log entry, with a timestamp from
+//!   `log_time`. Once a quorum has the entry, `apply` turns it deterministically into one engine
+//!   batch: values, the revision counter and the cached responses that make retries idempotent
+//!   (`sessions`). `prefetch` loads the revisions it needs.
+//! - Reads: leadership is confirmed by one ReadIndex request for all waiting reads (`read_index`)
+//!   or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
+//!   point-in-time `view`. `readers` runs reads that may block on the disk.
+//! - `verify` checks the data of a stopped node, and `fuzzing` exposes the decoders.
+//!
+//! Each key stores an 8-byte revision followed by the value. The partition also stores its revision
+//! counter, its log time, and one record per response that a retry may still need.
 
 mod apply;
 #[doc(hidden)]

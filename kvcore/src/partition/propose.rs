@@ -1,7 +1,7 @@
-//! Commands on their way into the log: those that wait together go together.
+//! Batches waiting commands into log entries.
 //!
-//! There is no timer that waits for more: while an entry is under way the next one gathers, so the busier the
-//! partition, the larger its entries. Most of what an entry costs is the same whatever is in it.
+//! There is no batching timer: the next entry accumulates while one is in flight, so entries grow
+//! with load. Most of the cost of an entry is independent of its contents.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -107,10 +107,11 @@ impl Proposer {
         let place = Arc::new(Mutex::new(Some(Waiting { command, answer: tell, held })));
         let _claim = Claim(place.clone());
         self.queue.try_send(place).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => {
-                Error::new(Kind::Overloaded, "the partition has too many commands waiting")
-                    .with("limit", QUEUE)
-            }
+            mpsc::error::TrySendError::Full(_) => Error::new(
+                Kind::Overloaded,
+                "the partition has too many commands waiting; retry later",
+            )
+            .with("limit", QUEUE),
             mpsc::error::TrySendError::Closed(_) => {
                 Error::new(Kind::Unavailable, "the replica is shutting down")
             }
@@ -129,9 +130,10 @@ impl Proposer {
                     Err(remedy) => error.because(remedy),
                 }
             }),
-            Err(_) => {
-                Err(Error::new(Kind::Timeout, "the replica stopped with the command under way"))
-            }
+            Err(_) => Err(Error::new(
+                Kind::Timeout,
+                "the replica stopped with the command in flight; it may have been applied",
+            )),
         }
     }
 }
@@ -213,7 +215,7 @@ async fn propose(group: Group, level: FeatureLevel, time_ms: u64, gathered: Gath
             }
             return;
         }
-        Ok(_) => Error::internal("an entry was answered with something else"),
+        Ok(_) => Error::internal("unexpected reply type for a log entry"),
         Err(error) => error,
     };
     for answer in answers {

@@ -1,4 +1,4 @@
-//! A partition in which nothing gets done, as it is without a majority: here the engine stands still.
+//! Tests a partition that makes no progress, as without a quorum, by stalling its engine.
 
 use std::sync::Weak;
 

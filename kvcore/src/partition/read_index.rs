@@ -1,8 +1,8 @@
-//! The barrier before a linearizable read: one proof of leadership for all reads that wait.
+//! The barrier before a linearizable read: one ReadIndex request serves all waiting reads.
 //!
-//! A read may use a proof only if the proof was begun after the read arrived; so those that arrive
-//! while one is under way wait for the next, together. A replica that does not lead asks the one that does
-//! how far it must be, and waits until it is (Ongaro's thesis, section 6.4).
+//! A read may only use a request that started after the read arrived, so reads that arrive while
+//! one is in flight share the next. A follower gets the read index from the leader and waits until
+//! it has applied up to that index (Ongaro's thesis, section 6.4).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,7 @@ impl Barrier {
             if state.waiting.len() >= QUEUE {
                 return Err(Error::new(
                     Kind::Overloaded,
-                    "the partition has too many reads waiting",
+                    "the partition has too many reads waiting; retry later",
                 )
                 .with("limit", QUEUE));
             }
@@ -65,7 +65,7 @@ impl Barrier {
             tokio::spawn(self.clone().prove());
         }
         proven.await.unwrap_or_else(|_| {
-            Err(Error::new(Kind::Unavailable, "the replica stopped with the read under way"))
+            Err(Error::new(Kind::Unavailable, "the replica stopped with the read in flight"))
         })
     }
 
@@ -102,7 +102,7 @@ impl Barrier {
     }
 
     fn unproven(&self) -> Error {
-        Error::new(Kind::Unavailable, "the leader is not as far as its log in time")
+        Error::new(Kind::Unavailable, "timed out waiting to apply up to the read index")
             .with("group", self.group.tag().group)
     }
 

@@ -144,7 +144,7 @@ impl Replica {
     /// `Unavailable` if it does not lead; as [`Group::read_index`].
     pub async fn read_index(&self) -> Result<u64> {
         if !self.group.leads() {
-            return Err(Error::new(Kind::Unavailable, "the replica does not lead")
+            return Err(Error::new(Kind::Unavailable, "the replica is not the leader")
                 .with("partition", self.partition));
         }
         let index = self.barrier.pass().await?;
@@ -200,11 +200,8 @@ impl Replica {
         match wanted {
             Consistency::Stale => {
                 if !self.group.votes() {
-                    return Err(Error::new(
-                        Kind::Unavailable,
-                        "the replica has not got everything yet",
-                    )
-                    .with("partition", self.partition));
+                    return Err(Error::new(Kind::Unavailable, "the replica is still catching up")
+                        .with("partition", self.partition));
                 }
                 return Ok((look()?, Consistency::Stale));
             }
@@ -237,8 +234,11 @@ impl Replica {
         let read = read.inspect_err(|error| self.group.found_damaged(error))?;
         // A replica that leaves is erased after it stopped: what was read since is not to be trusted.
         if self.stopped.load(Ordering::Acquire) {
-            return Err(Error::new(Kind::Unavailable, "the replica has left this node")
-                .with("partition", self.partition));
+            return Err(Error::new(
+                Kind::Unavailable,
+                "the replica is no longer running on this node",
+            )
+            .with("partition", self.partition));
         }
         Ok(read)
     }

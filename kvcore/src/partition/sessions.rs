@@ -1,15 +1,14 @@
-//! What a partition has answered, for as long as somebody may ask again.
+//! Client sessions: caches responses so that a retried command is applied at most once.
 //!
-//! A session numbers its commands. The partition keeps each answer from the session's lowest
-//! unanswered command on, until the command's own deadline in log time. So a retry finds its answer,
-//! and one that comes too late is refused rather than applied twice. The session itself is remembered
-//! until the last deadline that any of its commands had: a command below its lowest unanswered one may
-//! have a later deadline than all answers that are kept. Everything here is decided by the log alone:
-//! the same on every replica. (After Ongaro's thesis, section 6.3, with a deadline in place of
-//! eviction.)
+//! A session numbers its commands. The partition keeps each response from the session's lowest
+//! unanswered command onward, until that command's deadline in log time. A retry gets the cached
+//! response, and a retry past the deadline is rejected. The session itself is kept until the latest
+//! deadline of any of its commands, because a command below the lowest unanswered one may have a
+//! later deadline than every cached response. All decisions depend on the log alone, so replicas
+//! agree. (This follows Ongaro's thesis, section 6.3, with deadlines instead of eviction.)
 //!
-//! There is room for so many sessions, so many answers of each, and so many bytes of answers. What finds
-//! none is refused, for nothing that may be asked for again is forgotten to make room.
+//! Sessions, responses per session and total response bytes are limited. A command that would
+//! exceed a limit is rejected: a response that a retry may need is never evicted.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Whether what is stored of a partition makes sense: for checks of a stopped node.
+//! Offline consistency checks of a partition's stored data and log entries.
 
 use crate::engine::{Family, View, keys};
 use crate::types::{Error, GroupId, Kind, PartitionId, Result, Revision};
@@ -44,7 +44,7 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
             if revision == 0 || revision > header.revision {
                 return Err(Error::new(
                     Kind::Corruption,
-                    "a value has a revision that was never given",
+                    "stored value has a revision that was never assigned",
                 )
                 .with("partition", partition)
                 .with("revision", revision)

@@ -1,4 +1,4 @@
-//! What a partition holds at one moment, for reads of more than one key.
+//! A point-in-time view of a partition, for multi-key reads.
 
 use std::sync::Arc;
 
