@@ -1,4 +1,4 @@
-//! Changes that are applied together.
+//! A batch of changes that is applied atomically.
 
 use std::ops::Range;
 

@@ -1,13 +1,12 @@
-//! Writes gather in memory before an engine below gets them, many at once and in order.
+//! A write buffer that passes large, sorted batches to an underlying engine.
 //!
-//! An engine on disk keeps what it has not flushed in a table in the order of the keys, and each write looks for
-//! its place there, which is mostly waiting for memory. Here writes go into a `Memtable`. When it is full the next one
-//! takes its place, and a thread hands it down as one batch: in the order of its keys, which takes a fraction
-//! of the time, and each key once, however often it was written. Most of what a node remembers about its groups never
-//! gets further than this.
+//! A disk engine keeps unflushed writes in a sorted table, where each insert mostly waits on cache
+//! misses. Here writes go into a hash-indexed `Memtable`. A full table is replaced, and a thread
+//! flushes it to the underlying engine as one batch: in key order, which is much faster, and with
+//! only the last write of each key. Most per-group bookkeeping never leaves the buffer.
 //!
-//! Tables are handed down whole and one after the other, so what survives a crash is a prefix of what was written, as
-//! before. A view is what the engine below has, under the tables that it has not got yet.
+//! Tables are flushed whole and in order, so a crash still leaves a prefix of the writes. A view
+//! overlays the unflushed tables on the underlying engine.
 
 use std::fmt;
 use std::ops::Range;
@@ -83,7 +82,7 @@ impl Tables {
 }
 
 fn behind() -> Error {
-    Error::new(Kind::Overloaded, "the state has to catch up with earlier writes")
+    Error::new(Kind::Overloaded, "the storage engine is behind on earlier writes; retry later")
 }
 
 impl<E: Engine> BufferedEngine<E> {
@@ -103,7 +102,7 @@ impl<E: Engine> BufferedEngine<E> {
             let shared = Arc::clone(&shared);
             let thread = thread::Builder::new().name("distkv-state".into());
             thread.spawn(move || shared.run()).map_err(|error| {
-                Error::internal("the thread of the state cannot be started").because(error)
+                Error::internal("cannot start the write buffer flush thread").because(error)
             })?
         };
         Ok(BufferedEngine { shared, thread: Some(thread) })
@@ -181,7 +180,7 @@ impl<E: Engine> Drop for BufferedEngine<E> {
         self.shared.stop.store(true, Ordering::Release);
         self.call();
         if self.thread.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the thread that hands down what was written has panicked");
+            tracing::error!("the write buffer flush thread panicked");
         }
     }
 }

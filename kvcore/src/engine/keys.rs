@@ -1,4 +1,4 @@
-//! The layout: under which key each thing lies.
+//! The key layout of the engine.
 //!
 //! ```text
 //! Family::Data   group u16 | user's key
@@ -9,9 +9,9 @@
 //!                            4 state       the state of the metadata group
 //! ```
 //!
-//! Numbers are big-endian, so that keys sort as their numbers do and everything of one group is one
-//! range. A partition's group number is its own; `0xFFFF` stands for the metadata group. User keys
-//! keep their order within a partition. What the values hold is the business of the floors above.
+//! Numbers are big-endian, so keys sort numerically and each group is one contiguous range. A
+//! partition's group number is its partition number; `0xFFFF` is the metadata group. User keys keep
+//! their order within a partition. Higher layers define the values.
 
 use std::ops::Range;
 

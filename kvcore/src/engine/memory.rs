@@ -1,8 +1,7 @@
-//! The engine that lives in this process's memory, and ends with it.
+//! The volatile in-memory engine.
 //!
-//! Each family is a persistent B+ tree: copies share their nodes, and a write copies only the nodes
-//! on its way that somebody else still looks at. A view is such a copy, made in constant time, and
-//! writers never wait for its readers.
+//! Each family is a persistent (copy-on-write) B+ tree: a write copies only the shared nodes on its
+//! path. A view is a constant-time clone, and its readers never block writers.
 
 use std::fmt;
 use std::ops::{Bound, Range};
@@ -60,9 +59,12 @@ impl MemoryEngine {
     /// Whether what is held may become `next`.
     fn admit(&self, families: &Families, next: &Families) -> Result<()> {
         if next.bytes() > self.limit_bytes && next.data.bytes > families.data.bytes {
-            return Err(Error::new(Kind::Overloaded, "the memory for data is used up")
-                .with("bytes", next.bytes())
-                .with("limit", self.limit_bytes));
+            return Err(Error::new(
+                Kind::Overloaded,
+                "memory limit for data reached; delete keys or raise the limit",
+            )
+            .with("bytes", next.bytes())
+            .with("limit", self.limit_bytes));
         }
         Ok(())
     }
@@ -165,7 +167,10 @@ fn unpack(ranges: &[Part], runs: &[Run]) -> Result<Vec<(Family, Pairs)>> {
 
 fn pairs(run: &Run, inspection: &mut Inspection<'_>) -> Result<Pairs> {
     let Content::Memory(packed) = &run.content else {
-        return Err(Error::new(Kind::Corruption, "a run in a file is not of this engine's kind"));
+        return Err(Error::new(
+            Kind::Corruption,
+            "the in-memory engine cannot import snapshot files",
+        ));
     };
     let pairs = packed::unpack(packed)?.into_iter().map(|(key, value)| {
         inspection.key(key)?;

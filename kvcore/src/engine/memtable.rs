@@ -1,8 +1,8 @@
-//! What has been written lately: a table in memory that is made to be written to.
+//! A write-optimized in-memory table of recent writes.
 //!
-//! Keys and values lie one behind the other, as they came, and a hash table finds them. So a write touches little
-//! memory, wherever its key belongs among the others, and is not followed by any work to give up what it took. A table
-//! that is complete is [frozen](Frozen); then its entries have an order as well, found once for all who need it.
+//! Keys and values are appended in arrival order and indexed by a hash table. So a write touches
+//! little memory regardless of its key, and needs no deallocation of its own. A complete table is
+//! [frozen](Frozen); its entries are then sorted once for all readers.
 
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;

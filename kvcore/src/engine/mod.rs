@@ -1,33 +1,32 @@
-//! Floor 1: where a node keeps its state.
+//! Layer 1: the storage engine for a node's applied state.
 //!
-//! A node holds the keys of many partitions, what it must remember for each of them (the sessions
-//! it has answered, how far it has applied the log) and the state of the metadata group. All of it
-//! lies in one [`Engine`]: an ordered map of bytes to bytes, in two [families](Family). The engine
-//! knows nothing of partitions or Raft; [`keys`] says under which key each thing lies, so that
-//! everything of one group is one range that can be listed, copied or removed.
+//! One [`Engine`] holds the keys, sessions and applied positions of all partitions, and the cluster
+//! metadata. It is an ordered map of bytes to bytes in two [families](Family), and knows nothing of
+//! partitions or Raft. The layout in [`keys`] makes each group one range that can be listed, copied
+//! or removed.
 //!
-//! Changes come in a [`Batch`], which is applied whole or not at all. That is what makes a restart
-//! simple: a value, the session record that remembers its answer and the position in the log that
-//! brought it are one batch, so whatever survives a crash tells a coherent story.
+//! A [`Batch`] (`batch`) is applied atomically. A value, its session record and its log position
+//! share a batch, so the state is consistent after a crash.
 //!
-//! An engine does not promise that a write survives as soon as it returns, only that what survives
-//! is a prefix of what was written, and that after [`Engine::flush`] it is all of it. The Raft log is
-//! the durable copy, and replays what the engine forgot. For that the log must know how far the
-//! engine has really got: [`Engine::get_persisted`] answers with what a restart after a power
-//! loss would find, and the log is only purged below that.
+//! A write is not necessarily durable when it returns. A crash leaves a prefix of the writes,
+//! including everything before the last [`Engine::flush`]. The Raft log is the durable copy and
+//! replays the rest. [`Engine::get_persisted`] returns what a restart after power loss would find,
+//! and the log is purged only below that.
 //!
-//! Reads that span more than one key (scans, snapshots) go through a [`View`], which shows one moment
-//! for as long as it is held, whatever is written meanwhile. A scan is paged: each call returns a
-//! bounded number of pairs, and the caller goes on behind the last key it was given.
+//! Scans and snapshots read a point-in-time [`View`], unaffected by concurrent writes. Scans are
+//! paged (`page`): each call returns a bounded number of pairs, and the caller continues after the
+//! last key.
 //!
-//! A part of the state, such as everything of one group, leaves an engine and enters another as a
-//! sequence of sorted [runs](run): files, or pieces of memory. They are made from a view while writes
-//! go on, and let in all at once: [`Engine::export`], [`Engine::import`].
+//! [`Engine::export`] and [`Engine::import`] move part of the state between engines as sorted
+//! [runs](run), in files or in memory (`packed`). Runs are exported from a view while writes
+//! continue, and imported together.
 //!
-//! There are two engines. [`memory`] keeps everything in this process, within a byte budget, and
-//! forgets it when the process ends. `rocks` keeps it in files, with RocksDB; when the crate is built
-//! without the feature `rocksdb`, [`single_file`] takes its place, which is good for small states. One suite of
-//! checks, `conformance`, is run against all: nobody above this floor needs to know which one is underneath.
+//! The engines are interchangeable and pass the same suite, `testing::conformance`:
+//!
+//! - [`memory`]: volatile, within a byte budget.
+//! - `rocks`: on disk, with RocksDB.
+//! - [`single_file`]: replaces `rocks` without the `rocksdb` feature; for small states.
+//! - `buffered`: a write buffer over another engine, built from `memtable` and `overlay`.
 
 pub mod batch;
 pub mod buffered;

@@ -1,4 +1,4 @@
-//! One moment of an engine, with changes that it has not got yet.
+//! A point-in-time view of an engine, overlaid with buffered changes that it has not received yet.
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! A run of pairs as bytes: the form in which the engine in memory gives a part of its state away.
+//! The encoding of a sorted run, as exported by the in-memory engine.
 //!
 //! ```text
 //! 0      format, 1
@@ -19,7 +19,7 @@ pub(super) fn pack(pairs: &[(Bytes, Bytes)]) -> Result<Bytes> {
     let mut packed = Vec::with_capacity(HEAD + body + 8);
     packed.extend_from_slice(&[0; HEAD]);
     packed = postcard::to_extend(pairs, packed)
-        .map_err(|error| Error::internal("a run cannot be encoded").because(error))?;
+        .map_err(|error| Error::internal("sorted run cannot be encoded").because(error))?;
     if let Some((head, body)) = packed.split_first_chunk_mut::<HEAD>() {
         let [a, b, c, d] = crc32c::crc32c(body).to_le_bytes();
         *head = [FORMAT, a, b, c, d];
@@ -31,18 +31,18 @@ pub(super) fn pack(pairs: &[(Bytes, Bytes)]) -> Result<Bytes> {
 pub(super) fn unpack(packed: &[u8]) -> Result<Vec<(&[u8], &[u8])>> {
     let damaged = |what: &str| Error::new(Kind::Corruption, what);
     let (&[format, a, b, c, d], body) =
-        packed.split_first_chunk::<HEAD>().ok_or_else(|| damaged("a run has no head"))?;
+        packed.split_first_chunk::<HEAD>().ok_or_else(|| damaged("sorted run has no header"))?;
     if format != FORMAT {
-        return Err(damaged("a run has another format").with("format", format));
+        return Err(damaged("sorted run has an unknown format").with("format", format));
     }
     if crc32c::crc32c(body) != u32::from_le_bytes([a, b, c, d]) {
-        return Err(damaged("the checksum of a run does not match"));
+        return Err(damaged("sorted run checksum mismatch"));
     }
     let (pairs, rest) = postcard::take_from_bytes(body)
-        .map_err(|error| damaged("a run does not parse").because(error))?;
+        .map_err(|error| damaged("sorted run does not parse").because(error))?;
     match rest {
         [] => Ok(pairs),
-        _ => Err(damaged("a run goes on behind its end")),
+        _ => Err(damaged("sorted run has trailing bytes")),
     }
 }
 

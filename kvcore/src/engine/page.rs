@@ -1,5 +1,5 @@
-//! The pairs that one call of a scan returns: the one place that knows when a page is full, so that
-//! every engine ends a page at the same pair.
+//! One page of scan results. All engines share this size check, so they end a page at the same
+//! pair.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,7 +1,7 @@
-//! A part of the state outside an engine: what one replica gives to another, run by run.
+//! Sorted runs: the exported state that makes up a snapshot.
 //!
-//! Here is what runs of every engine have in common: the walk over a view that they are made from, and
-//! what they must be before an engine lets them in.
+//! Holds the code that all engines share: iterating over a view for export, and validating runs
+//! before import.
 
 use std::fmt;
 use std::ops::Range;
@@ -141,14 +141,17 @@ impl<'a> Inspection<'a> {
     /// Looks at the next key.
     pub(super) fn key(&mut self, key: &[u8]) -> Result<()> {
         if self.first.is_some() && key <= self.last.as_slice() {
-            return Err(Error::new(Kind::Corruption, "the keys of a run do not ascend"));
+            return Err(Error::new(Kind::Corruption, "sorted run has keys out of order"));
         }
         let holds = |range: &Range<Vec<u8>>| *range.start <= *key && *key < *range.end;
         if !self.inside.is_some_and(holds) {
             let mut ranges = self.ranges.iter().filter(|(family, _)| *family == self.family);
             self.inside = ranges.find(|(_, range)| holds(range)).map(|(_, range)| range);
             if self.inside.is_none() {
-                return Err(Error::new(Kind::Corruption, "a run holds a key outside the ranges"));
+                return Err(Error::new(
+                    Kind::Corruption,
+                    "sorted run has a key outside the imported ranges",
+                ));
             }
         }
         if self.first.is_none() {
@@ -161,7 +164,7 @@ impl<'a> Inspection<'a> {
 
     /// After the last key.
     pub(super) fn end(self) -> Result<Span> {
-        let empty = || Error::new(Kind::Corruption, "a run holds no pairs");
+        let empty = || Error::new(Kind::Corruption, "sorted run is empty");
         Ok(Span { family: self.family, first: self.first.ok_or_else(empty)?, last: self.last })
     }
 }
@@ -171,7 +174,7 @@ pub(super) fn disjoint(mut spans: Vec<Span>) -> Result<()> {
     spans.sort_by(|one, other| (one.family, &one.first).cmp(&(other.family, &other.first)));
     let overlap = |pair: &[Span]| matches!(pair, [one, other] if one.family == other.family && one.last >= other.first);
     match spans.windows(2).any(overlap) {
-        true => Err(Error::new(Kind::Corruption, "two runs overlap")),
+        true => Err(Error::new(Kind::Corruption, "two sorted runs overlap")),
         false => Ok(()),
     }
 }

@@ -1,9 +1,11 @@
-//! The engine on disk for builds without RocksDB: everything is in memory, and each flush writes all of it.
+//! The on-disk engine for builds without RocksDB. It keeps all state in memory and writes all of it
+//! on each flush.
 //!
-//! For sanitizers, fuzzers and simulations, whose states are small: it has what matters to everybody above, that a
-//! crash falls back to the last flush.
+//! Meant for sanitizers, fuzzers and simulations, whose states are small. It keeps the guarantee
+//! that higher layers need: a crash rolls back to the last flush.
 //!
-//! The file `state` holds a pack of pairs for each family, behind its length as 8 bytes, little-endian.
+//! The file `state` holds one `packed` run per family, each prefixed by its length as 8
+//! little-endian bytes.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -80,7 +82,8 @@ fn load(dir: &Path) -> Result<MemoryEngine> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(engine),
         Err(error) => return Err(Error::from(error).with("file", path.display())),
     };
-    let cut = || Error::new(Kind::Corruption, "the state was cut off").with("file", path.display());
+    let cut =
+        || Error::new(Kind::Corruption, "state file is truncated").with("file", path.display());
     let mut batch = Batch::new();
     let mut rest = bytes.as_slice();
     for family in [Family::Data, Family::Meta] {
@@ -158,7 +161,7 @@ impl Engine for WholeEngine {
         let (runs, dir) = (self.now.read().export(view, ranges, dir), dir.to_owned());
         Box::new(runs.enumerate().map(move |(number, run)| {
             let Run { family, content: Content::Memory(packed) } = run? else {
-                return Err(Error::internal("an engine in memory has made a file"));
+                return Err(Error::internal("the in-memory engine unexpectedly exported a file"));
             };
             let (path, bytes) = (dir.join(format!("{number}.run")), packed.len() as u64);
             fs::write(&path, packed)?;
@@ -176,11 +179,16 @@ impl Engine for WholeEngine {
         self.failure().map_or(Ok(()), Err)?;
         let read = |run: &Run| {
             let Content::File { path, .. } = &run.content else {
-                return Err(Error::new(Kind::Corruption, "a run of another kind of engine"));
+                return Err(Error::new(
+                    Kind::Corruption,
+                    "snapshot is from a different engine type",
+                ));
             };
             let packed = fs::read(path).map_err(|error| {
                 let kind = Kind::Corruption;
-                Error::new(kind, "a run cannot be read").with("file", path.display()).because(error)
+                Error::new(kind, "cannot read a snapshot file")
+                    .with("file", path.display())
+                    .because(error)
             })?;
             Ok(Run { family: run.family, content: Content::Memory(packed.into()) })
         };

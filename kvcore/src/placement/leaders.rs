@@ -1,4 +1,4 @@
-//! Which node should lead which partition.
+//! Chooses the preferred leader of each partition.
 
 use super::level::{Exchange, level};
 use super::load::{Fit, Loads};

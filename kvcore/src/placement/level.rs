@@ -1,4 +1,5 @@
-//! Levelling: the lightest takes from the heaviest until everyone is within bounds.
+//! Load balancing: moves load from the most loaded node to the least loaded until all are within
+//! bounds.
 
 use std::collections::{BTreeSet, VecDeque};
 

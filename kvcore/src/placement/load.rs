@@ -1,4 +1,4 @@
-//! What each node holds, against what is fair.
+//! Tracks each node's load against its fair share.
 
 use std::cmp::Ordering;
 

@@ -1,37 +1,31 @@
-//! Floor 1: who should hold what.
+//! Layer 1: placement of replicas and leaders on nodes.
 //!
-//! The token space is cut into Q partitions, and each partition has a few replicas on different
-//! nodes. This floor answers three questions about them, and does nothing else: it is pure
-//! arithmetic without I/O, clocks or chance, so that the same question has the same answer on every
-//! node and in every test.
+//! The token space is divided into Q partitions, each with replicas on distinct nodes. This layer
+//! uses no I/O, clocks or randomness, so the same input gives the same result on every node.
 //!
-//! *Which nodes hold which partition now?* [`Table`] says so, at one epoch. The metadata group
-//! keeps it; nothing here changes it.
+//! [`Table`] (`table`) is the current placement at one epoch. The metadata group owns it; this
+//! layer does not change it.
 //!
-//! *Which nodes should?* [`target`] says so, from what is held now and who the members are. It works
-//! in three steps:
+//! [`target`] computes the desired placement from the current one and the members:
 //!
-//! 1. A replica whose node is still a member stays where it is: data that does not move costs
-//!    nothing.
-//! 2. A gap is filled with the first node that has room, in the order in which the partition meets
-//!    the nodes on the [`Ring`]. A node has room up to 1.05 times its fair share: this is consistent
-//!    hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2016). The replicas of a
-//!    partition go to different failure zones as long as there are zones left, and that rule is
-//!    stronger than the bound.
-//! 3. While a node holds less than 0.95 times its share, or more than its bound, the lightest node
-//!    takes a replica from the heaviest. A newcomer gets its data in this step, and no more of it
+//! 1. A replica whose node is still a member stays, to avoid moving data (`replicas`).
+//! 2. A missing replica goes to the first node with spare capacity, in the partition's order on the
+//!    [`Ring`] (`ring`). Capacity is 1.05 times the fair share (`load`): consistent hashing with
+//!    bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2016). A partition's replicas go to distinct
+//!    failure zones while unused zones remain, even if that exceeds the bound.
+//! 3. While a node is below 0.95 times its share or above its bound, the least loaded node takes a
+//!    replica from the most loaded (`level`). A new node gets its data in this step, and no more
 //!    than it needs.
 //!
-//! The fair share of a node is proportional to its weight, as far as that is possible: no node can
-//! hold a partition twice, so a node that is much stronger than the others gets every partition
-//! once and the rest is shared by the others; and the same is true of a zone. Each partition also
-//! has a preferred leader among its nodes. To have another one lead moves no data, so that is spread as
-//! evenly as whole numbers allow where there are few partitions, and within the same bounds elsewhere.
+//! A node's fair share (`share`) is proportional to its weight, but capped at one replica of each
+//! partition; the others share the excess. The same applies to zones. Each partition also has a
+//! preferred leader (`leaders`). Changing it moves no data, so leaders are spread as evenly as
+//! possible when there are few partitions, and within the same bounds otherwise.
 //!
-//! A target reached is a target kept: asking again changes nothing.
+//! The target is a fixed point: once it is reached, recomputing it changes nothing.
 //!
-//! *How do we get there?* [`plan`] lists the steps, each of which adds one replica, removes one, or
-//! replaces one. Partitions that lack replicas come first.
+//! [`plan`] lists the steps to the target. Each adds, removes or replaces one replica.
+//! Under-replicated partitions come first.
 
 mod leaders;
 mod level;

@@ -1,4 +1,4 @@
-//! The way from the placement in force to the target.
+//! Computes the moves that lead from the current placement to the target.
 
 use std::collections::BTreeSet;
 

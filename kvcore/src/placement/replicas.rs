@@ -1,4 +1,4 @@
-//! Which nodes should hold which partition.
+//! Assigns each partition's replicas to nodes.
 
 use super::level::{Exchange, level};
 use super::load::{Fit, Loads};

@@ -1,4 +1,4 @@
-//! What is fair: how many replicas each node should hold.
+//! Computes each node's fair share of replicas.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The placement in force: what the metadata group has committed.
+//! The current placement, as committed by the metadata group.
 
 use serde::{Deserialize, Serialize};
 

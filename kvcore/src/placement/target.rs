@@ -1,4 +1,4 @@
-//! The placement to strive for.
+//! Computes the target placement from the current placement and the members.
 
 use std::collections::BTreeMap;
 

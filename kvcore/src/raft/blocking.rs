@@ -9,7 +9,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| {
-        Err(Error::internal("work on files was interrupted").because(error))
+        Err(Error::internal("a file I/O task panicked or was cancelled").because(error))
     })
 }
 

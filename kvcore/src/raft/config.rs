@@ -1,4 +1,4 @@
-//! How openraft is set up.
+//! Builds the openraft configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +33,8 @@ pub(super) fn config(tag: Tag, timers: &Timers) -> Result<Arc<Config>> {
         enable_leader_restore: Some(false),
         ..Config::default()
     };
-    config
-        .validate()
-        .map(Arc::new)
-        .map_err(|error| Error::new(Kind::InvalidArgument, "timers out of order").because(error))
+    config.validate().map(Arc::new).map_err(|error| {
+        Error::new(Kind::InvalidArgument, "invalid heartbeat interval or election timeouts")
+            .because(error)
+    })
 }

@@ -1,4 +1,4 @@
-//! What this floor reads from other nodes and from disk, opened for `tests/fuzz` and nobody else.
+//! Exposes the decoders for Raft messages and stored records to `tests/fuzz` only.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Who is at work on a group's log and state on this node: one replica of it at a time.
+//! A per-group lock: on each node, at most one replica uses a group's log and state at a time.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ impl Holds {
 }
 
 fn at_work(group: GroupId) -> Error {
-    Error::new(Kind::Unavailable, "a replica of the group is still at work here")
+    Error::new(Kind::Unavailable, "a replica on this node still holds the group lock")
         .with("group", group)
 }
 

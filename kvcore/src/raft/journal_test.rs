@@ -1,4 +1,4 @@
-//! What the tests of this floor have their groups do: keep a list.
+//! A state machine for this layer's tests that appends payloads to a list.
 
 use std::sync::Arc;
 

@@ -1,31 +1,35 @@
-//! Whether a leader may read by itself, judged from what is known here: nobody is asked or waited for, and no thread
-//! is changed.
+//! Decides from local state whether a leader may serve a lease read, with no RPC, wait or thread
+//! switch.
 //!
-//! Who acknowledges a leader votes for nobody else for a while, which the leader counts from when it *sent* what was
-//! acknowledged (Ongaro's thesis, section 6.4.1). That is noted here, with each answer. openraft does so as well, but takes
-//! an answer for one to all that ends at the same entry, also to what it has said since: a leader that stood still for
-//! longer than its lease, and then finds old answers, would believe that it was heard just now.
+//! A follower that acknowledges a leader refuses other candidates for a period, which the leader
+//! measures from when it *sent* the acknowledged request (Ongaro's thesis, section 6.4.1). This
+//! module records that time for each response. openraft tracks it too, but credits a response to
+//! every request that ends at the same entry, including later ones. A leader that paused for longer
+//! than its lease and then processed old responses would take them as fresh.
 //!
-//! What openraft publishes of the leader's term and of the members lies behind what it has said to others, by as long as its
-//! task is kept waiting. So all that is said is noted here before it goes, and what was published counts only if nothing
-//! that was said makes it old. Then this holds at the moment of a read that lies between two such judgements of one term:
+//! The term and membership that openraft publishes lag behind the messages it has sent, for as long
+//! as its task is delayed. So every outgoing message is recorded here before it is sent, and
+//! published state counts only if no sent message supersedes it. For a read between two successful
+//! checks in the same term, two invariants hold:
 //!
-//! - *Nobody else leads.* A quorum cannot take back what it has acknowledged, so an old acknowledgement is one that
-//!   ends sooner, and the lease ends well before the quorum may vote again. The leader itself votes for nobody in
-//!   that time, and whoever restarts in it neither (`quiescence`); and once it does, it has no lease in an earlier
-//!   term, whatever is still published or heard. Two things could shorten it. A leader that hands over asks the
-//!   others to vote at once: there is no lease in that term any more, from before the first of them is asked. And
-//!   other members have other quorums: there is no lease while anybody was told of newer members than were published.
-//!   For the same reason a leader that is the only voter needs no acknowledgement: nobody else could be elected
-//!   without it.
-//! - *All is applied here that anybody may have seen.* What was acknowledged or read in earlier terms lies before the
-//!   first entry of this one, which is applied. What this leader has acknowledged it had applied. What a follower has
-//!   applied and let somebody read is committed, and the follower was told so: this leader reads only when it has applied
-//!   as much as it has told anybody.
+//! - *There is no other leader.* A quorum cannot retract an acknowledgement, so a stale one only
+//!   ends the lease sooner, and the lease ends well before the quorum may vote again. Neither the
+//!   leader nor a replica that restarts grants a vote in that period (`replication::quiescence`).
+//!   Once the leader does vote, it has no lease in any earlier term, whatever is still published or
+//!   received. Two events could shorten the period. A leadership transfer asks followers to vote
+//!   immediately, so the lease is revoked for that term before the first request is sent. A
+//!   membership change alters the quorums, so there is no lease while any replica has been sent a
+//!   newer membership than the published one. For the same reason a sole voter needs no
+//!   acknowledgement: no other replica can be elected without it.
+//! - *Every write that a client may have seen is applied locally.* Anything acknowledged or read in
+//!   earlier terms precedes this term's first entry, which is applied. This leader applies writes
+//!   before acknowledging them. A follower serves only entries that it was told are committed, and
+//!   the leader reads only after applying up to the highest commit index it has sent.
 //!
-//! Followers with a shorter election timeout than the leader's are bound by [`vote_hold`](super::vote_hold).
+//! Followers with a shorter election timeout than the leader's are bound by
+//! [`vote_hold`](super::vote_hold).
 //!
-//! That the machine slept meanwhile, of which the clock here knows nothing, is found out a floor above.
+//! The clock used here does not count system suspend; `partition::lease` detects that.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

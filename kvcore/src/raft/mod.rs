@@ -1,29 +1,29 @@
-//! Floor 3: consensus.
+//! Layer 3: Raft consensus.
 //!
-//! A [`Group`] is one replica's membership in one Raft group: one for metadata, one for each
-//! partition the node holds. It takes a payload, gets it into the logs of a majority, hands it to the
-//! group's [`Apply`] on every replica in the same order, and gives back what that came to. It proves
-//! leadership for reads, and it changes who is a member.
+//! A [`Group`] is one replica of one Raft group. A node has one for the cluster metadata and one
+//! for each partition it holds. A group replicates a payload to a quorum, passes it to [`Apply`] on
+//! every replica in the same order, and returns the result. It also confirms leadership for reads
+//! and changes membership.
 //!
-//! The algorithm itself is openraft's (Ongaro and Ousterhout, *In Search of an Understandable
-//! Consensus Algorithm*, 2014; pre-vote and read index from Ongaro's thesis). This floor is the one
-//! place that knows it, and gives it its three hands:
+//! openraft implements the algorithm (Ongaro and Ousterhout, *In Search of an Understandable
+//! Consensus Algorithm*, 2014; pre-vote and ReadIndex from Ongaro's thesis). No other layer uses
+//! openraft. Each folder may import only the folders listed below it:
 //!
-//! - [`storage::log_store`]: the group's log, on the node's shared segment log or in memory;
-//! - [`storage::state_machine`]: committed entries become engine batches, with the position they came from in
-//!   the same batch;
-//! - `network` outwards and `inbox` inwards: appends keep their order on the shared link and are
-//!   pipelined.
+//! - `group`: the replica handle, ReadIndex, membership changes and log compaction.
+//! - `replication`: ordered, pipelined Raft RPCs, and quiescence of idle groups.
+//! - `storage`: the Raft log and the state machine.
+//! - `snapshot`: snapshot transfer and staging.
 //!
-//! A leader that reads without asking the others goes by its `lease`. Where nothing happens nobody says anything, and no
-//! clock ticks: see `quiescence`.
+//! The folders share `lease` and `vote_hold` (lease reads), `group_lock` (exclusive use of a
+//! group's storage), `config`, `types` and `membership` (openraft setup and encodings) and
+//! `blocking` (disk I/O). `fuzzing` exposes the decoders.
 //!
-//! A log does not grow for ever: whoever runs the groups has them trimmed ([`Group::trim`]), down to what
-//! the engine has on disk. A replica that lacks what is gone gets a `snapshot`: the group's part of the
-//! engine, in files that travel apart from the log and become its state in one step ([`snapshot::staging`]).
+//! The owner of a group triggers log compaction ([`Group::trim`]), which purges no further than the
+//! engine has persisted. A replica that needs purged entries gets a snapshot: the group's part of
+//! the engine, sent as files separately from the log and installed atomically.
 //!
-//! Payloads are opaque bytes here: what they mean is decided one floor up. All groups are of one type,
-//! because each instantiation of the library costs a minute of compile time.
+//! Payloads are opaque bytes that the layer above interprets. All groups share one type, because
+//! each instantiation of openraft costs a minute of compile time.
 
 mod blocking;
 mod config;

@@ -1,4 +1,4 @@
-//! What openraft is instantiated with, and the conversions at its edge.
+//! The openraft type configuration, and conversions to and from openraft's types.
 
 use std::fmt;
 use std::io;

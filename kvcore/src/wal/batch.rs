@@ -1,7 +1,7 @@
-//! What goes to disk with one write and one sync: the unit of recovery.
+//! A batch: the records of one write and one sync, and the unit of recovery.
 //!
-//! A batch is there as a whole or not at all. It is built in place while it waits, so that an
-//! entry's payload is copied once between the caller and the disk. `docs/format.md` has the table.
+//! A batch is recovered entirely or not at all. It is built in place while queued, so a payload is
+//! copied once between the caller and the disk. See `docs/format.md` for the layout.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -193,10 +193,10 @@ impl Summary {
         offset: u64,
     ) -> Result<&'a [u8], Damage> {
         let Some((header, records)) = bytes.split_first_chunk::<BATCH_HEADER>() else {
-            return Err(Damage("a batch is cut short"));
+            return Err(Damage("log batch is truncated"));
         };
         if checksum(header, records, segment, offset) != self.checksum {
-            return Err(Damage("the checksum of a batch is wrong"));
+            return Err(Damage("log batch checksum mismatch"));
         }
         Ok(records)
     }

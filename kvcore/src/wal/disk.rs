@@ -1,7 +1,7 @@
-//! The log's view of a file system: the few calls it makes, behind a seam.
+//! The file system interface of the WAL.
 //!
-//! [`RealDisk`] is the operating system. Tests and simulations hand in their own, one that fails on
-//! purpose or forgets what was not synced.
+//! [`RealDisk`] calls the operating system. Tests and simulations inject implementations that fail
+//! on demand or lose unsynced data.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};

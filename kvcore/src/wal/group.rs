@@ -1,10 +1,9 @@
-//! One group's log in memory: where every live entry lies, and the newest entries themselves.
+//! The in-memory index of one group's log, with a cache of the newest entries.
 //!
-//! It changes at once in each call, ahead of the disk. A record that is still in the writer's queue
-//! is known by its batch; when the batch is on disk the writer *settles* it, and the place becomes a
-//! segment and an offset. The counts of live bytes by segment (`ledger`), which decide what may be
-//! freed, speak of what this memory needs: whoever frees by them waits first until the queue as of
-//! then is on disk.
+//! Each call updates it immediately, ahead of the disk. A queued record is located by its batch;
+//! once that is on disk, the writer replaces the location with a segment and offset. The live byte
+//! counts per segment (`usage`) reflect this in-memory state, so before freeing a segment based on
+//! them, the caller must wait until everything queued so far is durable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -275,12 +274,9 @@ impl Contents {
         for record in records {
             let index = record.position.index;
             if last.is_some_and(|last| last.checked_add(1) != Some(index)) || index == u64::MAX {
-                return Err(Error::new(
-                    Kind::InvalidArgument,
-                    "an entry does not follow the last one",
-                )
-                .with("index", index)
-                .with("last", last.unwrap_or_default()));
+                return Err(Error::new(Kind::InvalidArgument, "log append is out of sequence")
+                    .with("index", index)
+                    .with("last", last.unwrap_or_default()));
             }
             last = Some(index);
         }
@@ -308,9 +304,12 @@ impl Contents {
             return Ok(self.slots.len());
         }
         if self.slot(last.index).is_none_or(|slot| slot.term != last.term) {
-            return Err(Error::new(Kind::InvalidArgument, "the log has no such entry to end with")
-                .with("term", last.term)
-                .with("index", last.index));
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "the truncation point is not in the log",
+            )
+            .with("term", last.term)
+            .with("index", last.index));
         }
         Ok((last.index - self.first + 1) as usize)
     }

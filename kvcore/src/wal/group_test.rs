@@ -1,4 +1,4 @@
-//! What settles after the memory went on.
+//! Tests writes that complete after the in-memory index has changed again.
 
 use super::*;
 use crate::types::{GroupId, ReplicaId};

@@ -118,7 +118,7 @@ impl Log {
     /// # Errors
     /// `Corruption` when an entry on disk is not what was written.
     pub fn read(&self, range: Range<u64>, limit_bytes: usize) -> Result<Vec<Record>> {
-        let mut last_error = Error::internal("a read of the log was planned but never made");
+        let mut last_error = Error::internal("the log read was never attempted");
         for _ in 0..READ_ATTEMPTS {
             self.shared.queue.check()?;
             let wanted = {
@@ -279,7 +279,9 @@ impl Log {
                     batch.push_frame(&Frame::plain(Action::Commit, tag, committed))
                 }
                 (Mark::Floor, _, _, Some(purged)) => batch.push_frame(&floor(tag, purged)),
-                _ => return Err(Error::internal("a log holds the place of a mark it has not")),
+                _ => {
+                    return Err(Error::internal("indexed vote, commit or purge record is missing"));
+                }
             };
             contents.move_mark(mark, home);
             Ok(Effect::Mark(mark, home))

@@ -1,23 +1,22 @@
-//! The thread beside the writer: it prepares the next segment and frees old ones.
+//! The background thread for segment preallocation and garbage collection.
 //!
-//! A segment is freed when no group needs anything in it any more, oldest first, so that the records
-//! that made others obsolete always outlive them. What is needed is read off the groups' memory, which
-//! runs ahead of the disk: so before a file goes, the keeper waits until everything queued by then is
-//! durable, and until the log itself says that the file may be missing.
+//! A segment is freed when no group needs any of its records. The oldest goes first, so a record
+//! always outlives those it made obsolete. Liveness comes from the in-memory indexes, which are
+//! ahead of the disk. So before removing a file, the thread waits until everything queued so far is
+//! durable and the log itself records that the file may be missing.
 //!
-//! What is still alive in the oldest segment is written again at the end of the log where it is little,
-//! and where all segments together hold more garbage than they may: then one after the other is
-//! emptied, however much lives in it, until they do not. So a group that says nothing for months
-//! pins no more garbage than that. Writing again reclaims nothing where there is nothing to reclaim,
-//! as records never fill a segment to the last byte. So a segment is not emptied for the garbage's
-//! sake as long as callers have stirred up little since it was begun: otherwise a log of large entries
-//! could go round for ever.
+//! Live records in the oldest segment are rewritten at the end of the log if they are few, or if
+//! total garbage exceeds its limit. In the second case segments are emptied in order, however much
+//! is live, until garbage is within the limit. That bounds the garbage that an idle group can pin.
+//! Records never fill a segment exactly, so rewriting may reclaim nothing. To avoid rewriting a log
+//! of large entries forever, a segment is not emptied for the garbage limit while callers have
+//! changed little since it was started.
 //!
-//! An entry that cannot be read cannot be written again either. It is noted, so that whoever owns the log may
-//! have it forgotten ([`Log::unreadable`]), and the segments wait for that.
+//! An unreadable entry cannot be rewritten. It is reported so that the log's owner can purge it
+//! ([`Log::unreadable`]), and collection waits until then.
 //!
-//! When the disk has no room for another segment, the keeper looks again every quarter of a second,
-//! whatever it may be waiting for, and goes on freeing.
+//! When there is no disk space for another segment, the thread retries every 250 ms, even while
+//! waiting for something else, and continues to free segments.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -338,7 +337,7 @@ impl Keeper {
         call(Box::new(move |result| {
             // There is room for one, and the receiver waits below.
             if sender.try_send(result).is_err() {
-                tracing::debug!("the keeper of the log no longer waits");
+                tracing::debug!("the log maintenance thread stopped waiting for the sync");
             }
         }));
         loop {
@@ -347,7 +346,7 @@ impl Keeper {
                 Err(RecvTimeoutError::Timeout) if self.shared.room.is_full() => self.prepare(),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => {
-                    return Err(Error::internal("the writer of the log ended"));
+                    return Err(Error::internal("the log writer thread exited"));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! What may be freed is freed, and nothing else.
+//! Tests that garbage collection frees exactly the segments that are no longer needed.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,47 +1,47 @@
-//! Floor 1: the disk of the Raft logs.
+//! Layer 1: the write-ahead log (WAL) that stores all Raft logs of a node.
 //!
-//! A node takes part in many Raft groups, and each keeps a log: entries that were agreed on or may
-//! be, the vote, how far the log was trimmed. What a group acknowledges must be on stable storage, and
-//! making something stable costs a sync, which takes as long for one record as for a thousand. So all
-//! groups of a node share one log on disk, a [`Wal`], and one thread that writes it. While a sync is
-//! under way the records of all groups gather in a `queue`; the `writer` takes them all, writes
-//! them with one call, syncs once, and then tells everyone who waits. The busier the node, the more
-//! is paid for with each sync.
+//! Each Raft group must make its entries, vote and purge position durable, and a sync costs about
+//! the same for one record as for a thousand. So all groups share one [`Wal`] and one writer thread
+//! (group commit). Records accumulate in the `queue` during a sync; the `writer` then writes them
+//! with one call, syncs once and notifies all waiters. Batches grow with load. `options` sets the
+//! size limits.
 //!
-//! A group holds a [`Log`]. Each call changes the group's memory (`group`) at once and puts a
-//! `record` into the queue; its callback comes when the record is durable. Reading goes to memory for
-//! the newest entries and to the files for the others (`read`), where every record carries a
-//! checksum and says whose it is.
+//! Each group holds a [`Log`] (`log`). A call updates the in-memory index (`group`) immediately and
+//! queues a `record`; its callback runs once the record is durable. `read` serves recent entries
+//! from memory and others from the files, where each record carries a checksum and its owner.
 //!
-//! On disk the log is a row of `segment` files, filled one after the other with `batch`es: all that
-//! went out with one sync, under one number and one checksum. When the log is opened, `recovery`
-//! has `scan` play the batches back and rebuilds the groups' memory (`replay`). The last batch may be
-//! torn by a power failure, but nobody was told that it was written, so it is left out. A damaged
-//! batch with a good one behind it is another matter: something acknowledged is lost, and the log
-//! refuses to open with `Corruption` rather than serve less than it promised. So that there is a good
-//! one behind the last as well, the writer leaves an empty batch there, the *stamp*, whenever nothing
-//! waits. Opening goes on in a fresh segment, never behind what may be torn. `inspect` reads the log of
-//! a stopped node with the same code, and changes nothing.
+//! # Recovery
 //!
-//! Entries that were purged or replaced stay in their files until the `keeper`, a second thread,
-//! frees the oldest segment as a whole. What is still alive in it is written again at the end of the
-//! log first, when that is little or when the segments hold too much garbage, so that an idle group
-//! does not keep everyone's segments; the `ledger` counts what is alive where. The keeper also prepares
-//! the next segment, filled with zeroes ahead of time unless the log grows fast: syncing small batches into a file that
-//! exists is nearly twice as fast as growing one.
+//! The WAL is a sequence of `segment` files. Each `batch` in them holds the records of one sync,
+//! with a sequence number and a checksum. On open, `recovery` replays the batches to rebuild the
+//! indexes. A last batch torn by a power failure was never acknowledged and is discarded. A corrupt
+//! batch followed by a valid one means that acknowledged data is lost, so opening fails with
+//! `Corruption`. To extend this check to the last batch, an idle writer appends an empty batch, the
+//! *stamp*. Writing resumes in a new segment, never after a possibly torn tail. `recovery::inspect`
+//! reads a stopped node's log with the same code, read-only.
 //!
-//! No segment is written to before all its bytes are allocated, so a disk that is full is found out
-//! where nothing is lost by it: when the next segment is made. That is no failure (`room`). As the next
-//! one is made when a quarter of one is written, three quarters are left at that moment, for what waits
-//! and for votes, truncations and purges; a batch that needs more waits until the keeper has found room
-//! or freed a segment.
+//! # Disk space
 //!
-//! A failed write or sync is final, even for want of space: after it nobody can know what is on disk.
-//! Everyone who waits and everyone who comes gets the error, until the log is closed and opened
-//! again, in the same process or another, which finds out what is there. All file calls go through
-//! [`disk`], so that tests can make them fail and forget.
+//! Purged and replaced entries stay on disk until the `maintenance` thread frees the oldest
+//! segment. It first rewrites that segment's live records at the end of the log, if they are few or
+//! there is too much garbage, so that an idle group cannot pin all segments. `usage` counts the
+//! live bytes. The thread also preallocates the next segment, and zero-fills it unless the log is
+//! growing fast: syncing small batches into an existing file is nearly twice as fast as extending
+//! one.
 //!
-//! `docs/format.md` describes every byte.
+//! A segment is fully allocated before use, so a full disk is detected at preallocation, where it
+//! loses no data and does not fail the log (`space`). Preallocation starts when the current segment
+//! is a quarter full. That leaves three quarters for queued records, votes, truncations and purges.
+//! A batch that needs more waits until space is available or a segment is freed.
+//!
+//! # Failures
+//!
+//! A failed write or sync is fatal, even if caused by a full disk, because the contents of the disk
+//! are then unknown. All pending and later calls get the error until the log is closed and
+//! reopened, in any process, which runs recovery. All file access goes through [`disk`], so that
+//! tests can inject faults (`testing`). `pinned_disk` ties access to the original directory.
+//!
+//! `docs/format.md` specifies the on-disk format.
 
 mod batch;
 pub mod disk;
@@ -263,12 +263,15 @@ impl Wal {
                 Ok(result) => return result,
                 Err(RecvTimeoutError::Timeout) if !self.is_full() => {}
                 Err(RecvTimeoutError::Timeout) => {
-                    return Err(Error::new(Kind::StorageFull, "there is no room for the log")
-                        .with("bytes", shared.options.segment_bytes)
-                        .with("directory", shared.dir.display()));
+                    return Err(Error::new(
+                        Kind::StorageFull,
+                        "no disk space for the log; free some space",
+                    )
+                    .with("bytes", shared.options.segment_bytes)
+                    .with("directory", shared.dir.display()));
                 }
                 Err(RecvTimeoutError::Disconnected) => {
-                    return Err(Error::internal("the log did not answer"));
+                    return Err(Error::internal("the log writer dropped the request"));
                 }
             }
         }
@@ -361,7 +364,7 @@ impl Shared {
 
     /// Stops all writing and tells everyone who waits, these among them.
     fn fail(&self, error: &Error, ops: Vec<Op>) {
-        tracing::error!(%error, "the log failed and takes no more writes");
+        tracing::error!(%error, "the log failed and rejects writes until reopened");
         let (failure, waiting) = self.queue.fail(Failure::new(error));
         self.room.end();
         for op in ops.into_iter().chain(waiting) {

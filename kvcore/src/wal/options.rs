@@ -1,4 +1,4 @@
-//! How large the parts of the log may grow.
+//! Size limits of the WAL.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -57,11 +57,14 @@ impl Options {
 
     pub(super) fn check(&self) -> Result<()> {
         if !(4096..=1 << 30).contains(&self.segment_bytes) {
-            return Err(Error::new(Kind::InvalidArgument, "a log segment has 4 KiB to 1 GiB")
-                .with("segment_bytes", self.segment_bytes));
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "log segment size must be 4 KiB to 1 GiB",
+            )
+            .with("segment_bytes", self.segment_bytes));
         }
         if self.batch_bytes > 1 << 30 {
-            return Err(Error::new(Kind::InvalidArgument, "a batch of the log has 1 GiB at most")
+            return Err(Error::new(Kind::InvalidArgument, "log batch size must be at most 1 GiB")
                 .with("batch_bytes", self.batch_bytes));
         }
         Ok(())

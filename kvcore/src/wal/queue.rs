@@ -1,8 +1,8 @@
-//! What waits for the writer.
+//! The queue of batches for the writer.
 //!
-//! Callers put their records straight into the newest batch, under the queue's lock, so the order
-//! of the queue is the order on disk. A group's lock is held around that, so a group's records
-//! stand in the order in which its memory changed.
+//! Callers append records directly to the newest batch under the queue lock, so queue order is disk
+//! order. They hold their group's lock meanwhile, so a group's records are in the same order as the
+//! changes to its in-memory index.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl Failure {
     }
 
     pub fn error(&self) -> Error {
-        Error::new(self.kind, "the log failed and takes no more writes until it is opened again")
+        Error::new(self.kind, "the log failed and rejects writes until reopened")
             .because(self.message.clone())
     }
 }

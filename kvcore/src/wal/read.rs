@@ -1,4 +1,4 @@
-//! Reads entries back: from memory where they still are, else from their segments, verified.
+//! Reads entries from memory if they are cached, otherwise from their segments with verification.
 
 use bytes::Bytes;
 
@@ -66,9 +66,7 @@ fn fetch_run(
         return Err(Error::internal("an entry is neither in memory nor on disk"));
     };
     let Some(segment) = segments.get(number) else {
-        return Err(
-            Error::internal("an entry lies in a segment that was freed").with("segment", number)
-        );
+        return Err(Error::internal("log entry is in a freed segment").with("segment", number));
     };
     let length = run.iter().map(|wanted| match wanted.source {
         Source::Disk(home) => home.length as usize,
@@ -84,7 +82,7 @@ fn fetch_run(
     let mut offset = 0;
     for wanted in run {
         let Some(record) = decode(&buffer, offset, tag, wanted.position) else {
-            return Err(Error::new(Kind::Corruption, "an entry on disk is not what was written")
+            return Err(Error::new(Kind::Corruption, "log entry on disk is corrupt")
                 .with("file", segment.path.display())
                 .with("offset", at as usize + offset)
                 .with("group", tag.group)

@@ -1,4 +1,4 @@
-//! One thing that was done to one group's log, as bytes. `docs/format.md` has the table.
+//! The encoding of one operation on one group's log. See `docs/format.md` for the layout.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -122,14 +122,14 @@ impl<'a> Frame<'a> {
     /// The first record of `bytes`, and what follows it. The checksum is verified.
     pub fn decode(bytes: &'a [u8]) -> Result<(Frame<'a>, &'a [u8]), Damage> {
         let Some((header, rest)) = bytes.split_first_chunk::<HEADER>() else {
-            return Err(Damage("a record is cut short"));
+            return Err(Damage("log record is truncated"));
         };
         let length = u32::from_le_bytes(field(header, 4)) as usize;
         let Some((payload, rest)) = rest.split_at_checked(length) else {
-            return Err(Damage("a record is longer than what holds it"));
+            return Err(Damage("log record length exceeds the available data"));
         };
         if checksum(header, payload) != u32::from_le_bytes(field(header, 0)) {
-            return Err(Damage("the checksum of a record is wrong"));
+            return Err(Damage("log record checksum mismatch"));
         }
         let [action, kind] = field(header, 8);
         let action = Action::from_code(action).ok_or(Damage("a record has an unknown action"))?;

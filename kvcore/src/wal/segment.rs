@@ -1,9 +1,8 @@
-//! The files the log is made of.
+//! WAL segment files.
 //!
-//! A segment is named after its number and begins with a header of one sector that repeats the
-//! number and says which batch the segment begins with: every batch before that one is complete in
-//! earlier segments, so what follows it there is of no account. A file gets a segment's name only
-//! when its header is durable.
+//! A segment is named after its number. Its one-sector header repeats that number and names the
+//! segment's first batch. All earlier batches are complete in earlier segments, so any data after
+//! them there is ignored. A file gets a segment name only once its header is durable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -82,21 +81,24 @@ impl SegmentHeader {
         file.read_exact_at(&mut sector, 0)?;
         let checksum = u32::from_le_bytes(field(&sector, CHECKED));
         if field::<8>(&sector, 0) != MAGIC || crc32c::crc32c(&sector[..CHECKED]) != checksum {
-            return Err(damaged("the header of a log segment is damaged"));
+            return Err(damaged("log segment header is corrupt"));
         }
         let version = u32::from_le_bytes(field(&sector, 8));
         if version > FORMAT_VERSION {
-            return Err(Error::new(Kind::Unsupported, "a newer version wrote this log")
-                .with("file", path.display())
-                .with("version", version)
-                .with("newest_readable", FORMAT_VERSION));
+            return Err(Error::new(
+                Kind::Unsupported,
+                "a newer version wrote this log; upgrade distkv",
+            )
+            .with("file", path.display())
+            .with("version", version)
+            .with("newest_readable", FORMAT_VERSION));
         }
         let header = SegmentHeader {
             number: u64::from_le_bytes(field(&sector, 16)),
             first_sequence: u64::from_le_bytes(field(&sector, 24)),
         };
         if header.first_sequence > LAST_NUMBER {
-            return Err(damaged("a log segment begins with a batch that no log gets to"));
+            return Err(damaged("first batch number of a log segment exceeds the maximum"));
         }
         Ok(header)
     }

@@ -1,8 +1,7 @@
-//! Whether the disk has room for the next segment.
+//! Tracks whether there is disk space for the next segment.
 //!
-//! A full disk is no failure of the log. What room was taken before goes on being written; a writer
-//! that needs more waits here, with its batch in hand, until the keeper has found some or the log is
-//! closed.
+//! A full disk does not fail the log. Writes continue into preallocated space. A writer that needs
+//! more keeps its batch and waits here until `maintenance` finds space or the log is closed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -46,7 +45,7 @@ impl Room {
     /// There is no room for another file.
     pub fn lack(&self) {
         if !self.full.swap(true, Ordering::AcqRel) {
-            tracing::warn!("the disk has no room for another segment of the log");
+            tracing::warn!("no disk space for the next log segment; free some space");
         }
     }
 
@@ -58,7 +57,7 @@ impl Room {
             && state.wanted.is_none_or(|wanted| size >= wanted)
             && self.full.swap(false, Ordering::AcqRel)
         {
-            tracing::info!("the disk has room for the log again");
+            tracing::info!("disk space is available for the log again");
         }
         self.changed.notify_all();
     }

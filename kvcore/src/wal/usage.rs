@@ -1,8 +1,8 @@
-//! What is alive in the segments, counted over all groups as it changes, so that asking costs nothing
-//! however many groups there are.
+//! Live bytes per segment, updated incrementally so that the cost of a query is independent of the
+//! number of groups.
 //!
-//! Each group keeps its [`Share`] under its own lock; the sums of all shares are the [`Ledger`], whose
-//! lock is held for a moment only, and under which nothing else is locked.
+//! Each group keeps its [`Share`] under its own lock, and the [`Ledger`] holds the totals. Its lock
+//! is held briefly, and no other lock is taken under it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

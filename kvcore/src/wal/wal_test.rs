@@ -1,4 +1,4 @@
-//! What the handles promise, on a real disk and on a fake one.
+//! Tests the guarantees of `Wal` and `Log` on a real and a fake disk.
 
 use std::sync::mpsc::{Receiver, channel};
 

@@ -1,17 +1,16 @@
-//! The one thread that writes: one write and one sync for everything that waits.
+//! The writer thread: one write and one sync for all queued records (group commit).
 //!
-//! Batch n+1 is written only when batch n is durable, so at most the last batch on disk can be torn.
-//! The first failed write or sync ends all writing: after a failed sync nobody knows what is on disk,
-//! and a second sync that succeeds would prove nothing.
+//! Batch n+1 is written only after batch n is durable, so only the last batch can be torn. The
+//! first failed write or sync stops all writing: after a failed sync the contents of the disk are
+//! unknown, and a successful retry would prove nothing.
 //!
-//! When nothing waits, an empty batch, the *stamp*, is written behind the last one, without a sync and
-//! after everybody was told. It is written only because the batch before it is durable, so whoever
-//! finds it knows that a bad batch before it is damage and no torn write. Nothing is lost with it: the
-//! next batch takes its number and its place. It needs one sector, which no other batch may have of a
-//! segment, so there is always room for it.
+//! When the queue is empty and all waiters are notified, the writer appends an empty batch, the
+//! *stamp*, without syncing. A stamp proves that the preceding batch was durable, so an invalid
+//! batch before it is corruption and not a torn write. It holds no data, and the next batch reuses
+//! its number and position. Each segment reserves one sector for it, so it always fits.
 //!
-//! A segment is written to only when all its bytes are allocated. Where there is no room for another
-//! one the writer waits, see `room`.
+//! A segment is fully allocated before use. If there is no disk space for another, the writer waits
+//! (see `space`).
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -134,7 +133,7 @@ impl Writer {
                 return true;
             }
             Ok(None) => {
-                let error = "the log was closed before the disk had room for what was waiting";
+                let error = "the log was closed while writes were waiting for disk space";
                 let error = Error::new(Kind::StorageFull, error);
                 self.shared.fail(&error, ops);
                 return false;

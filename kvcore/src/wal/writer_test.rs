@@ -1,4 +1,4 @@
-//! One write and one sync a batch; a full disk is waited for; a failed one is left and opened again.
+//! Tests one write and sync per batch, waiting on a full disk, and reopening after a failure.
 
 use std::io::ErrorKind;
 use std::path::Path;

@@ -1,11 +1,11 @@
-//! How far the disk is behind with what was written, and whether that is for want of space.
+//! Tracks the compaction backlog and whether a full disk is causing it.
 //!
-//! Flushed tables gather in level 0 until they are compacted. With too many of them there, RocksDB
-//! slows writers down and then stops them, and has whoever flushes wait without an end. So whoever may
-//! wait does so here first, and with an end.
+//! Flushed tables accumulate in level 0 until they are compacted. With too many, RocksDB slows and
+//! then stops writers, and blocks flushes indefinitely. So callers that can wait do so here first,
+//! with a timeout.
 //!
-//! A compaction that finds no room is tried again, every second, and each failure is counted. That
-//! count is all that can be seen of it from outside: to writers it looks like any other backlog.
+//! RocksDB retries a compaction that ran out of space every second and counts each failure. That
+//! count is the only visible sign: to writers it looks like any other backlog.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -68,9 +68,12 @@ impl Backlog {
         let (tables, now) = (level_0(&engine.database)?, Instant::now());
         let mut next = self.next.lock();
         if tables >= SLOWDOWN && now < *next {
-            return Err(Error::new(Kind::Overloaded, "the state has to be merged")
-                .with("tables", tables)
-                .with("limit", SLOWDOWN));
+            return Err(Error::new(
+                Kind::Overloaded,
+                "writes are throttled by compaction; retry later",
+            )
+            .with("tables", tables)
+            .with("limit", SLOWDOWN));
         }
         *next = now + Duration::from_secs_f64(bytes as f64 / SLOWED_BYTES);
         Ok(())
@@ -98,7 +101,7 @@ impl Looks {
 
 /// The error of writers and others when compactions want space.
 pub(super) fn no_space() -> Error {
-    Error::new(Kind::StorageFull, "there is no room to compact the state")
+    Error::new(Kind::StorageFull, "no disk space for compaction; free some space")
 }
 
 /// Returns when each family has fewer than `tables` in level 0, and writers are let in. As long as
@@ -124,7 +127,7 @@ pub(super) fn wait(engine: &RocksEngine, tables: u64) -> Result<()> {
             engine.database.property_int_value(rocksdb::properties::NUM_RUNNING_COMPACTIONS);
         let merging = merging.ok().flatten().is_some_and(|running| running > 0);
         if since.elapsed() > if merging { MERGING } else { PATIENCE } {
-            return Err(Error::new(Kind::Overloaded, "the state does not catch up")
+            return Err(Error::new(Kind::Overloaded, "timed out waiting for compaction")
                 .with("tables", waiting)
                 .with("limit", tables));
         }

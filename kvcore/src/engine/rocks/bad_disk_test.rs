@@ -1,4 +1,4 @@
-//! What becomes of an engine whose disk fails or is full, each in a process of its own.
+//! Tests the engine on a failing or full disk, each case in its own process.
 
 use std::fs;
 use std::path::PathBuf;
@@ -211,7 +211,7 @@ fn without_room_to_compact() {
         }
     };
     assert_eq!(error.kind(), Kind::StorageFull, "{error:?}");
-    assert!(error.message().contains("no room to compact"), "{error}");
+    assert!(error.message().contains("no disk space for compaction"), "{error}");
     assert!(engine.failure().is_none(), "a full disk is no failure");
     assert_eq!(engine.flush().unwrap_err().kind(), Kind::StorageFull);
 

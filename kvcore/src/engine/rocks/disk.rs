@@ -1,11 +1,10 @@
-//! The engine of a node on disk: a [`RocksEngine`] that can be opened anew where it stands, and rid of what
-//! is damaged in it.
+//! Wraps a [`RocksEngine`] so that it can be reopened in place and salvaged after corruption.
 //!
-//! Everybody holds the one engine of a node, so it cannot be replaced by another; what it is made of can.
-//! After a failure that RocksDB does not get over, [`Engine::reopen`] closes the database and opens what
-//! is on disk. If files of it turned out to be damaged that would fail again as soon as they are merged, so
-//! [`Engine::salvage`] copies what can be read, group by group, into a new database, and puts that in the
-//! place of the old one in a single step. The old one is kept if it has anything that is not in the new one.
+//! The whole node shares one engine handle, so only the database inside it can be replaced. After
+//! an error that RocksDB cannot recover from, [`Engine::reopen`] closes and reopens the database.
+//! Corrupt files would fail again at their next compaction, so [`Engine::salvage`] copies the
+//! readable data, group by group, into a new database and swaps that in atomically. The old
+//! database is kept if it holds anything that the new one lacks.
 
 use std::fs;
 use std::io;
@@ -47,7 +46,7 @@ impl DiskEngine {
 
     fn engine(&self) -> Result<Arc<RocksEngine>> {
         self.open.read().clone().ok_or_else(|| {
-            Error::new(Kind::Unavailable, "the state is being opened anew")
+            Error::new(Kind::Unavailable, "the storage engine is being reopened; retry later")
                 .with("directory", self.dir.display())
         })
     }
@@ -61,7 +60,7 @@ impl DiskEngine {
             if since.elapsed() > RELEASE {
                 let viewers = engine.viewers();
                 *self.open.write() = Some(engine);
-                return Err(Error::new(Kind::Overloaded, "the state is still in use")
+                return Err(Error::new(Kind::Overloaded, "the storage engine is still in use")
                     .with("views", viewers));
             }
             sleep(PAUSE);
@@ -196,7 +195,7 @@ impl Engine for DiskEngine {
             self.open_again()?;
         }
         let Some(old) = self.take()? else {
-            return Err(Error::internal("there is no state open to be salvaged"));
+            return Err(Error::internal("no database is open to salvage"));
         };
         let mut whole = true;
         let mut note = |number, error| {

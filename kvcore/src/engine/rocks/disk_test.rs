@@ -1,4 +1,4 @@
-//! Opened anew after a failure, and rid of what is damaged.
+//! Tests reopening after a failure and salvaging after corruption.
 
 use std::cell::RefCell;
 

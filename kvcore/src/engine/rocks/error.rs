@@ -1,9 +1,8 @@
-//! RocksDB's errors, in ours. Its C interface tells them apart by their text only.
+//! Maps RocksDB errors to error kinds by their text, which is all that its C API provides.
 //!
-//! What a flush or a compaction ran into is answered to every write from then on. RocksDB gets over a
-//! full disk by itself. It never gets over anything else that a disk can answer, an exceeded quota
-//! included, nor over damage in a file that it had to rewrite: it takes no writes until it is opened
-//! anew.
+//! After a flush or compaction fails, every write returns that error. RocksDB recovers from a full
+//! disk automatically. After any other disk error, including an exceeded quota, or corruption in a
+//! file it had to rewrite, it rejects writes until it is reopened.
 
 use std::path::Path;
 
@@ -34,7 +33,7 @@ pub(super) fn on_inspection(error: rocksdb::Error) -> Error {
         Kind::Internal if !error.as_ref().starts_with("IO error") => Kind::Corruption,
         kind => kind,
     };
-    Error::new(kind, "a run does not parse").because(error)
+    Error::new(kind, "sorted run does not parse").because(error)
 }
 
 /// A file outside the database that could not be written.
@@ -43,12 +42,12 @@ pub(super) fn on_export(error: rocksdb::Error) -> Error {
         Kind::StorageFull => Kind::StorageFull,
         _ => Kind::Internal,
     };
-    Error::new(kind, "a run could not be written").because(error)
+    Error::new(kind, "cannot write a snapshot file").because(error)
 }
 
 /// A file that could not become one of the database's.
 pub(super) fn on_ingestion(error: rocksdb::Error) -> Error {
-    Error::new(classify(error.as_ref()), "a run could not be let in").because(error)
+    Error::new(classify(error.as_ref()), "cannot ingest a snapshot file").because(error)
 }
 
 /// A write or flush that failed.
@@ -70,7 +69,7 @@ impl Failure {
         if last {
             let mut failed = self.0.lock();
             if failed.is_none() {
-                tracing::error!(%error, "the state takes no more writes until it is opened anew");
+                tracing::error!(%error, "the storage engine failed and rejects writes until reopened");
                 *failed = Some(error.again());
             }
         }
@@ -104,13 +103,13 @@ fn classify_write(text: &str) -> (Kind, &'static str) {
             Kind::Corruption => Kind::Corruption,
             _ => Kind::Internal,
         };
-        return (kind, "the state takes no more writes");
+        return (kind, "the storage engine failed and rejects writes");
     }
     // Writers are not made to wait where RocksDB would; it says so with these words.
     if text.starts_with("Result incomplete: Write stall") {
-        return (Kind::Overloaded, "the state has to catch up with earlier writes");
+        return (Kind::Overloaded, "the storage engine is behind on earlier writes; retry later");
     }
-    (classify(text), "writing the state failed")
+    (classify(text), "writing to the storage engine failed")
 }
 
 /// Whether an error of a write means that no other will succeed.

@@ -1,4 +1,4 @@
-//! Runs in files: a part of a view, written down as sorted tables of RocksDB's own form.
+//! Exports part of a view as sorted runs in SST files.
 
 use std::fs;
 use std::iter::Peekable;
@@ -39,7 +39,7 @@ impl FileRuns {
         if run.is_err()
             && let Err(error) = super::remove_file(&path)
         {
-            tracing::warn!(%error, "what there is of a run was not removed");
+            tracing::warn!(%error, "cannot remove a partial snapshot file");
         }
         run
     }

@@ -1,13 +1,13 @@
-//! Runs become part of the database.
+//! Validates SST files and ingests them into the database.
 //!
-//! They are looked at first, in a small database of their own that has links to the same files:
-//! RocksDB opens each, and every block is read, its checksum compared and its keys looked at. What
-//! stood in the ranges is then deleted, and the files are linked into the database, one after the
-//! other. RocksDB puts a file as low as it can; where older files are in the way it goes into level 0,
-//! and if that got full all writers would be refused. So the next file waits until there is room.
+//! The files are first linked into a small temporary database, where every block is read and its
+//! checksum and keys are checked. Then the target ranges are deleted and the files are linked into
+//! the real database one by one. RocksDB places a file at the lowest level possible, or in level 0
+//! if older files overlap it. A full level 0 would reject all writes, so each file waits for
+//! capacity there.
 //!
-//! All this happens in a folder inside the directory of the database, because links need the same
-//! file system. What a crash leaves there is removed when the database is opened.
+//! The working directory is inside the database directory, because hard links need the same file
+//! system. Files left there by a crash are removed when the database is opened.
 
 use std::fs;
 use std::io;
@@ -80,7 +80,7 @@ impl Place {
         let Content::File { path, bytes } = &run.content else {
             return Err(Error::new(
                 Kind::Corruption,
-                "a run in memory is not of this engine's kind",
+                "the RocksDB engine cannot import an in-memory snapshot",
             ));
         };
         let found = match fs::metadata(path) {
@@ -88,7 +88,8 @@ impl Place {
             metadata => Some(metadata?.len()),
         };
         if found != Some(*bytes) {
-            let error = Error::new(Kind::Corruption, "the file of a run is missing or not whole");
+            let error =
+                Error::new(Kind::Corruption, "snapshot file is missing or has the wrong size");
             return Err(link.name(error.with("bytes", bytes)));
         }
         if fs::hard_link(path, &link.path).is_err() {
@@ -102,7 +103,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.folder) {
             let folder = self.folder.display();
-            tracing::warn!(%error, %folder, "the folder of an import was not removed");
+            tracing::warn!(%error, %folder, "cannot remove the snapshot import directory");
         }
     }
 }
@@ -143,10 +144,10 @@ fn look(database: &Database, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
     ingest(database, handle, &second).map_err(error::on_inspection)?;
     let after = database.live_files().map_err(error::on_inspection)?;
     let new = |file: &&LiveFile| before.iter().all(|known| known.name != file.name);
-    let file = after.iter().find(new).ok_or_else(|| Error::internal("a run got lost"))?;
+    let file = after.iter().find(new).ok_or_else(|| Error::internal("ingested file not found"))?;
 
     let (Some(first), Some(last)) = (&file.start_key, &file.end_key) else {
-        return Err(Error::new(Kind::Corruption, "a run holds no pairs"));
+        return Err(Error::new(Kind::Corruption, "sorted run is empty"));
     };
     let mut options = ReadOptions::default();
     view::read_once(&mut options);
@@ -164,7 +165,7 @@ fn look(database: &Database, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
     pairs.status().map_err(error::on_inspection)?;
     // Deletions, for one, are not seen, and keys of a run that this one overlaps are seen too.
     if seen != file.num_entries {
-        return Err(Error::new(Kind::Corruption, "a run holds other than its own pairs"));
+        return Err(Error::new(Kind::Corruption, "sorted run has deletions or overlaps another"));
     }
     inspection.end()
 }

@@ -1,22 +1,21 @@
-//! The engine that keeps its state in files, with RocksDB.
+//! The on-disk engine, backed by RocksDB.
 //!
-//! RocksDB's own log is switched off: the Raft log already is the durable copy of every write, and
-//! one fsync is enough. A write goes into a table in memory, and the tables of both families are
-//! written out together, as one atomic step ("atomic flush"), when they are full and at
-//! [`flush`](Engine::flush). A crash therefore takes both families back to the same earlier moment,
-//! and what it takes away is replayed from the Raft log.
+//! RocksDB's own WAL is disabled: the Raft log is already the durable copy, and one fsync is
+//! enough. The memtables of both families are flushed atomically, when full and on
+//! [`flush`](Engine::flush). So a crash rolls both back to the same point, and the Raft log replays
+//! the rest.
 //!
-//! Memory is bounded by one number, [`RocksOptions::memory_limit`], for cached blocks and for tables
-//! that wait to be written. Where RocksDB would make a writer wait, because too many tables wait for
-//! the disk or for compaction, the writer is refused instead (`backlog`).
+//! [`RocksOptions::memory_limit`] (`options`) bounds the block cache and memtables together. Where
+//! RocksDB would stall a write because flushes or compactions are behind, the write is rejected
+//! instead (`backlog`).
 //!
-//! When the disk is full, writing tables out fails and RocksDB refuses writes, while reads go on. It
-//! looks at the free space every five seconds and carries on by itself once a table in memory fits. A
-//! compaction that found no room is tried again every second. Any other error of a flush or a
-//! compaction is final: see [`Engine::failure`].
+//! On a full disk, flushes fail and RocksDB rejects writes while reads continue. It checks free
+//! space every five seconds and resumes once a memtable fits. A compaction that ran out of space is
+//! retried every second. Any other flush or compaction error is fatal (`error`,
+//! [`Engine::failure`]); `disk` reopens or salvages the database.
 //!
-//! Parts of the state leave as tables of RocksDB's own form (`export`), and come in as such
-//! (`import`). What a stopped node has left can be read without changing it ([`StoppedEngine`]).
+//! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
+//! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only.
 
 mod backlog;
 mod disk;
@@ -178,7 +177,7 @@ impl Drop for RocksEngine {
         if let Err(error) = self.flush() {
             // Nothing is lost: the Raft log still has what is not flushed.
             let directory = self.database.path().display();
-            tracing::warn!(%error, %directory, "the state was not flushed when it was closed");
+            tracing::warn!(%error, %directory, "cannot flush the storage engine on close");
         }
         if self.directory.check().is_err() && self.database.path().join("CURRENT").exists() {
             // Closing would rewrite the manifest of the store that has taken this path.

@@ -341,7 +341,7 @@ fn a_writer_is_refused_rather_than_made_to_wait() {
         let since = Instant::now();
         while let Err(error) = engine.write(&batch) {
             assert_eq!(error.kind(), Kind::Overloaded, "{error:?}");
-            assert!(error.message().contains("catch up"), "{error}");
+            assert!(error.message().contains("behind on earlier writes"), "{error}");
             let absent = engine.get(Family::Data, &number.to_be_bytes()).unwrap();
             assert_eq!(absent, None, "refused and written all the same");
             assert!(engine.failure().is_none());
@@ -373,7 +373,7 @@ fn large_batches_are_slowed_down_while_many_tables_wait_to_be_merged() {
     write(&engine, &large);
     let refused = engine.write(&large).unwrap_err();
     assert_eq!(refused.kind(), Kind::Overloaded, "{refused}");
-    assert!(refused.to_string().contains("merged"), "{refused}");
+    assert!(refused.to_string().contains("throttled by compaction"), "{refused}");
     write_both(&engine, 1, 10);
     let since = Instant::now();
     write(&engine, &large);

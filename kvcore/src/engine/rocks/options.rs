@@ -1,4 +1,4 @@
-//! How RocksDB is set up, and the few things that can be told it.
+//! The RocksDB configuration and its tunable options.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
@@ -123,7 +123,7 @@ impl RocksOptions {
         );
         let mut options = quiet()
             .get_options_from_string(others)
-            .map_err(|error| Error::internal("options of the state are refused").because(error))?;
+            .map_err(|error| Error::internal("invalid RocksDB options").because(error))?;
         options.create_if_missing(true);
         options.create_missing_column_families(true);
         // Both families are flushed as one step, so that a crash cannot part them.

@@ -1,4 +1,4 @@
-//! What is special about runs that are files.
+//! Tests specific to runs stored in SST files.
 
 use std::collections::BTreeMap;
 use std::fs;

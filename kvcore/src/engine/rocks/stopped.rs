@@ -1,4 +1,4 @@
-//! The state of a node that does not run, to be looked at.
+//! Read-only access to the database of a stopped node.
 
 use std::path::Path;
 use std::sync::Arc;

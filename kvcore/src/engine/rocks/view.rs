@@ -1,4 +1,4 @@
-//! One moment of a RocksDB database.
+//! A point-in-time view of a RocksDB database.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What every engine must do: one suite, called by the tests of each.
+//! The conformance suite that the tests of every engine run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! What every engine must do with runs: the part of the suite that needs two engines.
+//! Conformance tests for export and import, which need two engines.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -349,7 +349,7 @@ fn wrong_runs(open: Open<'_>) {
         }
     };
     let other = Run { family: run.family, content: other_kind };
-    refused("a run of another kind of engine", &part(), &with(other));
+    refused("snapshot is from a different engine type", &part(), &with(other));
     let missing = Content::File { path: dir.path().join("missing"), bytes: 10 };
     refused("a missing file", &part(), &with(Run { family: run.family, content: missing }));
     target.import(&part(), &runs, &last()).unwrap();

@@ -1,4 +1,4 @@
-//! An engine for tests, with somebody in front of it who lets writes and imports wait or refuses them.
+//! An engine wrapper for tests that delays or rejects writes and imports.
 
 use std::fmt;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Replicas that were away get what they lack, by the log or by a snapshot.
+//! Tests that lagging replicas catch up from the log or from a snapshot.
 
 use super::*;
 

@@ -1,4 +1,5 @@
-//! Whether a group has a leader that a quorum answers, and how a leader without one steps down (CheckQuorum).
+//! CheckQuorum: detects whether a quorum responds to the leader, and makes a leader without one
+//! step down.
 
 use std::time::Duration;
 

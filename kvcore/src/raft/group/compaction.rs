@@ -1,4 +1,5 @@
-//! How the log of a group is kept short.
+//! Log compaction: decides how much of a group's log to purge. Only entries whose effects the
+//! engine has persisted are purged.
 
 use openraft::async_runtime::watch::WatchReceiver;
 

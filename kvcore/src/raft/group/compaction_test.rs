@@ -1,4 +1,4 @@
-//! Logs that forget, and who still needs what they held.
+//! Tests log compaction, including replicas that still need the entries.
 
 use super::catch_up::away;
 use super::*;

@@ -1,4 +1,4 @@
-//! Whom a leader asks first, and who is spared until it matters.
+//! Tests which followers get entries immediately and which are deferred.
 
 use super::*;
 

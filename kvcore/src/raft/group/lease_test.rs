@@ -1,4 +1,4 @@
-//! Reads by a lease end before another leader begins.
+//! Tests that a leader's lease ends before another leader is elected.
 
 use super::*;
 

@@ -1,4 +1,12 @@
-//! One replica's membership in one Raft group.
+//! `Group`, the handle to one replica of a Raft group: startup, proposals and shutdown.
+//!
+//! - `read_index`: ReadIndex and lease reads.
+//! - `voters`: membership changes.
+//! - `compaction`: log compaction.
+//! - `check_quorum`: stepping down without a quorum.
+//! - `idle`: entering quiescence.
+//!
+//! This is the top folder of `raft`: it may import `replication`, `storage` and `snapshot`.
 
 pub(super) mod check_quorum;
 pub(super) mod compaction;
@@ -156,7 +164,7 @@ impl Group {
         };
         let raft = started.map_err(|error| {
             let kind = fault.damage().map_or(Kind::Internal, |damage| damage.kind());
-            let failed = Error::new(kind, "replica cannot be started from what is stored")
+            let failed = Error::new(kind, "replica cannot be started from its stored state")
                 .with("group", tag.group)
                 .with("replica", tag.replica)
                 .because(error);
@@ -438,12 +446,13 @@ impl Group {
             ended.wait().await;
         };
         if tokio::time::timeout(DRAIN, stopped).await.is_err() {
-            tracing::error!(group = %self.tag.group, "the replica does not come to rest");
+            tracing::error!(group = %self.tag.group, "timed out waiting for the replica to stop");
         }
     }
 
     pub(super) fn not_leader(&self) -> Error {
-        Error::new(Kind::Unavailable, "this replica does not lead").with("group", self.tag.group)
+        Error::new(Kind::Unavailable, "this replica is not the leader")
+            .with("group", self.tag.group)
     }
 
     pub(super) fn stopped(&self, fatal: Fatal<Consensus>) -> Error {

@@ -1,4 +1,4 @@
-//! Groups in which nothing happens say nothing, and are there at once when something does.
+//! Tests that idle groups send no messages and resume immediately on a request.
 
 use super::*;
 

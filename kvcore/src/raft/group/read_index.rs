@@ -1,5 +1,5 @@
-//! What makes sure that a read is as of now: a confirmation by a majority, or the leader's [`lease`](crate::raft::lease). A
-//! leader that is the only voter needs neither.
+//! Confirms leadership for linearizable reads, by ReadIndex (a round trip to a quorum) or by the
+//! leader's lease (`raft::lease`). A leader that is the only voter needs neither.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ impl Group {
     }
 
     fn unconfirmed(&self) -> Error {
-        Error::new(Kind::Unavailable, "no majority confirms the leader")
+        Error::new(Kind::Unavailable, "leadership was not confirmed by a quorum; check that a majority of replicas is reachable")
             .with("group", self.tag.group)
     }
 
@@ -86,7 +86,7 @@ impl Group {
         let wait = self.raft.wait(Some(patience));
         let waited = Box::pin(wait.applied_index_at_least(Some(index), "read")).await;
         waited.map(drop).map_err(|_| {
-            Error::new(Kind::Unavailable, "the replica lies behind")
+            Error::new(Kind::Unavailable, "the replica has not applied up to the requested index")
                 .with("group", self.tag.group)
                 .with("index", index)
         })

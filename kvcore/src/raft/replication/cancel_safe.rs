@@ -1,7 +1,8 @@
-//! Calls of openraft that whoever waits for them may give up.
+//! Makes calls into openraft cancel-safe.
 //!
-//! Who finds that the core has stopped waits for its task to end, and takes away what all others would learn that from. If that call
-//! is given up, the others panic. So one that is given up then goes on by itself, which is not for long.
+//! The first call to find openraft's core stopped joins its task, taking the handle that other
+//! calls depend on for the outcome. If that call is cancelled, the others panic. So a call
+//! cancelled at that point finishes in the background, which is brief.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,20 +1,20 @@
-//! Entries for a follower that no write waits for.
+//! Deferred replication: batches entries for followers that the quorum does not need.
 //!
-//! A write is acknowledged once a majority has it on disk. Where three replicas vote that is the leader and one more, so
-//! the leader sends entries at once to the next voter after it, and the other one gets the same entries a little later,
-//! many at a time: one message, one wake-up and one sync for what would have been ten of each. This is not a weaker
-//! promise: a majority was all that a write ever waited for. (Moraru et al., *There Is More Consensus in Egalitarian
-//! Parliaments*, 2013, ask a mere quorum first and call it thrifty.)
+//! A write is acknowledged once a quorum has it on disk. With three voters that is the leader and
+//! one follower, so the leader sends entries immediately to the next voter after itself. The other
+//! follower gets them slightly later in batches, each costing one message, wake-up and sync. The
+//! guarantee is the same, since a write only ever waits for a quorum. (Moraru et al., *There Is
+//! More Consensus in Egalitarian Parliaments*, 2013, call this thrifty.)
 //!
-//! A follower gets everything at once again as soon as that may help somebody:
+//! Replication to a follower is immediate when:
 //!
-//! - a write was not confirmed within [`DOUBT`]: the leader's disk or those that were asked first are slow, or gone. As
-//!   long as one of them lacks anything that is committed nobody waits any more;
-//! - it is far behind, and has enough to do;
-//! - somebody reads at that follower, and it must be as far as the leader, or it is about to lead;
-//! - members come or go, or it has no vote yet.
+//! - a write was not confirmed within [`DOUBT`], so the leader's disk or a preferred follower is
+//!   slow or down. Nothing is deferred while one of them lacks a committed entry;
+//! - the follower is far behind;
+//! - it must catch up to serve a read or to become leader;
+//! - membership is changing, or it is still a learner.
 //!
-//! If the leader dies, the first voter after it stands for election: see [`after`].
+//! For the voter order, which failover also uses, see [`after`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;

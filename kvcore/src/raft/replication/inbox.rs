@@ -1,8 +1,8 @@
-//! What a replica hears from the others of its group.
+//! Receives Raft RPCs from the other replicas of a group.
 //!
-//! Appends must reach openraft in the order in which they came over the link, so each is handed over
-//! by the link's reading task itself; only its answer is waited for elsewhere. A snapshot's chunks go to
-//! the staging until all are in.
+//! AppendEntries requests must reach openraft in arrival order, so the link's reader task submits
+//! each one itself; only the response is awaited elsewhere. Snapshot chunks go to
+//! `snapshot::staging` until all have arrived.
 
 use std::sync::Arc;
 use std::time::Duration;

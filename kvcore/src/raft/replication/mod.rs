@@ -1,4 +1,12 @@
-//! Raft RPCs between the replicas of a group.
+//! Raft RPCs between the replicas of a group. Appends are pipelined and stay in order.
+//!
+//! - `network` sends RPCs and `inbox` receives them.
+//! - `responses` reports append results to openraft; `progress` tracks replication progress.
+//! - `deferred` and `piggyback` reduce the number of appends.
+//! - `quiescence` stops heartbeats in idle groups.
+//! - `cancel_safe` wraps calls into openraft.
+//!
+//! May import `storage` and `snapshot`, but not `group`.
 
 pub(super) mod cancel_safe;
 pub(super) mod deferred;

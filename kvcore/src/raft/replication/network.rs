@@ -1,8 +1,7 @@
-//! What a replica says to the others of its group.
+//! Sends Raft RPCs to the other replicas of a group.
 //!
-//! All groups share one link between two nodes. Appends are sent in order and their answers are
-//! awaited in order, several at a time: the link keeps the order of calls, so pipelining needs nothing
-//! but patience here.
+//! All groups share one link between two nodes. The link preserves call order, so AppendEntries is
+//! pipelined by sending several requests and awaiting their responses in order.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -129,7 +128,8 @@ impl Target {
             .first()
             .is_some_and(|entry| self.progress.is_forgotten(entry.log_id.index))
         {
-            let late = Error::new(Kind::Unavailable, "the replica is too far behind for the log");
+            let late =
+                Error::new(Kind::Unavailable, "the replica is too far behind and needs a snapshot");
             return Box::pin(std::future::ready(Err(failed(&late.with("group", self.group)))));
         }
         let previous = request.prev_log_id;
@@ -229,7 +229,7 @@ impl Target {
         snapshot: Snapshot<Term, u64, Home, SnapshotData>,
     ) -> Result<SnapshotResponse<Consensus>, Error> {
         let SnapshotData::View(view) = snapshot.snapshot else {
-            return Err(Error::internal("a snapshot that arrived cannot be sent on"));
+            return Err(Error::internal("a received snapshot cannot be forwarded"));
         };
         // It costs too much to be made for one that is not there.
         if !self.peer.is_relayed() {
@@ -409,9 +409,10 @@ impl RaftNetworkV2<Consensus> for Target {
             // A refusal needs no reason: the leader goes on leading, and whoever wanted the transfer
             // tries again.
             Ok(reply::Body::HandedOver(handed)) if handed.accepted => Ok(Ok(())),
-            Ok(reply::Body::HandedOver(_)) => {
-                Err(failed(&Error::new(Kind::Unavailable, "the replica cannot lead yet")))
-            }
+            Ok(reply::Body::HandedOver(_)) => Err(failed(&Error::new(
+                Kind::Unavailable,
+                "the target refused the leadership transfer",
+            ))),
             Ok(_) => Err(failed(&unexpected())),
             Err(error) => Err(failed(&error)),
         }
@@ -423,7 +424,7 @@ impl RaftNetworkV2<Consensus> for Target {
 }
 
 fn unexpected() -> Error {
-    Error::internal("a replica answered something else than what was asked")
+    Error::internal("unexpected reply type for a Raft RPC")
 }
 
 /// A peer that cannot be reached, or has no room, is left alone for a while; anything else may work the

@@ -1,4 +1,4 @@
-//! What openraft hears of a replica that cannot be reached, and what becomes of a snapshot for it.
+//! Tests how an unreachable replica is reported to openraft, and what happens to its snapshot.
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
-//! Company for appends that say nothing but how far the log is committed.
+//! Briefly delays a commit-only AppendEntries so that the next append can carry the commit index.
 //!
-//! As soon as an entry is committed openraft tells the others, in an append of its own if no new entry is there. Where one
-//! write follows another that is every second append, and costs as much as one with entries. The next of those
-//! says it as well, so what has nothing else to say waits for one, for a moment. A follower that reads, and must be
-//! as far as its leader, does not wait: it hears that with the proof that the leader leads.
+//! openraft announces each commit immediately, in an empty append if there is no new entry. With
+//! sequential writes that is every second append, and it costs as much as one with entries.
+//! Follower reads are not delayed: the follower learns the commit index from the ReadIndex round.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! How far the replicas of a group are, as each of them knows.
+//! Tracks the replication progress of a group, as known to each replica.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -1,19 +1,20 @@
-//! Groups in which nothing happens, and whose leaders say nothing.
+//! Quiescence: idle groups stop their heartbeats and timers.
 //!
-//! A leader tells the others several times a second that it leads, and every replica looks at its clock more often than
-//! that: for hundreds of groups it is most of what an idle node does. So where nothing happens a group becomes quiet. The
-//! clocks of its replicas stand still, and the *node* of the leader says for all its quiet groups at once what their
-//! leaders would have said (the floor above sees to that; CockroachDB and TiKV do the same).
+//! A leader sends several heartbeats a second and every replica ticks more often still. With
+//! hundreds of groups that is most of an idle node's work. In a quiescent group the ticks stop, and
+//! the leader's *node* sends one heartbeat for all its quiescent groups (driven by `node`;
+//! CockroachDB and TiKV do the same).
 //!
-//! To hear of the leader so is as good as to hear from it, and for as long:
+//! A node heartbeat has the same effect as the leader's own, for the same duration:
 //!
-//! - *Votes.* For `election_max` after that the replica votes for nobody else, unless the leader itself hands over. Nor
-//!   does the leader, for as long after it has asked what all have agreed to.
-//! - *Elections.* A replica that hears nothing for longer than it would wait for a heartbeat has its clock go on, and
-//!   stands for election.
-//! - *Reads.* A quiet leader has no lease, since that rests on what replicas have acknowledged themselves. The first read
-//!   or write asks a majority, and whatever is asked of the leader has its clock go on, and those of the others with the
-//!   first that they hear from it.
+//! - *Votes.* For `election_max` afterwards the replica votes for no other candidate, except in a
+//!   leadership transfer. Nor does the leader, for the same time after sending a request that all
+//!   replicas accepted.
+//! - *Elections.* A replica that hears nothing within its usual heartbeat timeout resumes ticking
+//!   and campaigns.
+//! - *Reads.* A quiescent leader has no lease, because a lease needs acknowledgements from the
+//!   replicas themselves. The first read or write contacts a quorum. Any request wakes the leader,
+//!   and its first message wakes each follower.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! What openraft hears of a row of appends, in the order in which they were made.
+//! Reports the results of pipelined appends to openraft in request order, up to the first failure.
 
 use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError};
@@ -35,5 +35,5 @@ pub(crate) fn until_failure(
 }
 
 fn overtaken() -> Error {
-    Error::new(Kind::Unavailable, "an append was overtaken by the next one")
+    Error::new(Kind::Unavailable, "pipelined appends were processed out of order")
 }

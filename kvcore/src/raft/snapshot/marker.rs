@@ -1,4 +1,5 @@
-//! The mark: files that have arrived are to become a replica's state.
+//! The snapshot install marker: a durable record that received files must replace a replica's
+//! state.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -86,14 +87,14 @@ impl Mark {
 
     pub(crate) fn encode(&self) -> Result<Vec<u8>> {
         let mut bytes = postcard::to_extend(self, vec![FORMAT])
-            .map_err(|error| Error::internal("mark cannot be encoded").because(error))?;
+            .map_err(|error| Error::internal("snapshot marker cannot be encoded").because(error))?;
         let checksum = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(&checksum.to_le_bytes());
         Ok(bytes)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Mark> {
-        let damaged = || Error::new(Kind::Corruption, "the mark of a snapshot is damaged");
+        let damaged = || Error::new(Kind::Corruption, "snapshot install marker is corrupt");
         let (body, checksum) = bytes.split_last_chunk::<4>().ok_or_else(damaged)?;
         if crc32c::crc32c(body) != u32::from_le_bytes(*checksum) {
             return Err(damaged());
@@ -103,7 +104,7 @@ impl Mark {
                 postcard::from_bytes(rest).map_err(|error| damaged().because(error))
             }
             other => {
-                Err(Error::new(Kind::Unsupported, "the mark of a snapshot is of another version")
+                Err(Error::new(Kind::Unsupported, "snapshot install marker has an unknown format")
                     .with("format", other.map_or(0, |(format, _)| *format))
                     .with("known", FORMAT))
             }

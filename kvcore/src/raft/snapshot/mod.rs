@@ -1,4 +1,12 @@
-//! A whole group, given by one replica to another that lies behind its log.
+//! Snapshots: a group's full state, sent to a replica that cannot catch up from the log.
+//!
+//! - `staging`: outgoing and incoming transfers, their limits and crash safety.
+//! - `receiver`: assembles one incoming snapshot.
+//! - `marker`: the install marker.
+//! - `rate_limit`: limits the send rate.
+//! - `temp_dir`: removes temporary files.
+//!
+//! This is the lowest folder of `raft`: it must not import `storage`, `replication` or `group`.
 
 pub(super) mod marker;
 pub(super) mod rate_limit;

@@ -1,4 +1,4 @@
-//! Holds what is sent to a rate.
+//! Rate limiter for outgoing snapshots.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! One snapshot while it arrives.
+//! Assembles one incoming snapshot, verifying the order and checksum of each chunk.
 
 use std::fs::File;
 use std::io::Write;
@@ -93,7 +93,7 @@ impl Arrival {
                 .with("run", chunk.run));
         }
         if crc32c::crc32c(&chunk.data) != chunk.checksum {
-            return Err(Error::new(Kind::Corruption, "snapshot chunk was damaged on its way")
+            return Err(Error::new(Kind::Corruption, "snapshot chunk checksum mismatch")
                 .with("chunk", chunk.chunk));
         }
         if next_run {

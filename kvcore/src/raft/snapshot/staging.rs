@@ -1,20 +1,20 @@
-//! Where snapshots stand between two engines: files on their way out, and files that have arrived.
+//! The staging area for outgoing and incoming snapshots.
 //!
-//! A replica that lacks what its leader's log no longer has gets the group itself. The leader has its
-//! engine write the group's pairs into runs, one at a time, and sends each in chunks; the other side
-//! puts the chunks into files of its own, in a folder that bears the replica's name. When all have
-//! come, and the engine has looked at them, it writes down, durably and as one step, that these files are
-//! now to become the replica's state: the *mark*. From then on a crash anywhere leads to the new state, since whoever opens the
-//! replica next finds the mark and installs the same files again; before it, to the old one.
+//! A replica that needs purged entries gets a snapshot. The leader exports the group's key-value
+//! pairs as sorted runs, one at a time, and sends each in chunks. The receiver writes them to files
+//! in a directory named after the replica. Once all have arrived and the engine has validated them,
+//! it writes the install marker atomically and durably. A crash before that point recovers the old
+//! state. A crash after it recovers the new state, because opening the replica finds the marker and
+//! installs the same files again.
 //!
-//! A node sends two snapshots at a time and takes two; a third one waits, or is told to come later. Of one
-//! replica's snapshots only one arrives at a time, until it is installed. What a node sends keeps to a
-//! rate. A node in memory has no folder: its runs are bytes, and become the state in
-//! one step.
+//! A node sends at most two snapshots and receives at most two at a time; a third waits or is told
+//! to retry. Each replica has at most one incoming snapshot until that is installed. Sending is
+//! rate limited. An in-memory node has no directory: its runs are byte buffers, installed
+//! atomically.
 //!
 //! ```text
-//! snapshots/out-N/            runs on their way out; removed when they are sent
-//! snapshots/in-GROUP-REPLICA/ N.run: what has arrived; mark: install it (see docs/format.md)
+//! snapshots/out-N/            outgoing runs; removed once sent
+//! snapshots/in-GROUP-REPLICA/ N.run: received runs; mark: install marker (see docs/format.md)
 //! ```
 
 use std::collections::{HashMap, HashSet};
@@ -155,7 +155,7 @@ impl Staging {
         if !self.0.claimed.lock().insert(tag) {
             return Err(Error::new(
                 Kind::Unavailable,
-                "another snapshot of the replica is at work",
+                "another snapshot of the replica is in progress",
             )
             .with("group", tag.group));
         }
@@ -168,7 +168,7 @@ impl Staging {
     /// `Overloaded` if as many are being sent as may be; `StorageFull`, `Internal`.
     pub(crate) fn send(&self, group: GroupId) -> Result<Outgoing> {
         let permit = Arc::clone(&self.0.sending).try_acquire_owned().map_err(|_| {
-            Error::new(Kind::Overloaded, "the node sends as many snapshots as it may")
+            Error::new(Kind::Overloaded, "too many concurrent outgoing snapshots")
                 .with("limit", AT_ONCE)
         })?;
         let transfer = self.0.next.fetch_add(1, Ordering::Relaxed);
@@ -225,8 +225,11 @@ impl Staging {
             let mut arriving = self.0.arriving.lock();
             let known = arriving.get(&tag).map(Arrival::transfer);
             if !begins && known.is_some_and(|known| known != transfer) {
-                return Err(Error::new(Kind::InvalidArgument, "another snapshot is arriving")
-                    .with("group", tag.group));
+                return Err(Error::new(
+                    Kind::InvalidArgument,
+                    "another snapshot is being received",
+                )
+                .with("group", tag.group));
             }
             (self.claim(tag)?, arriving.remove(&tag))
         };
@@ -254,7 +257,7 @@ impl Staging {
         self.0.arriving.lock().retain(|_, arrival| arrival.idle() < STALE);
         let place = Arc::clone(&self.0.taking).acquire_owned();
         let full = || {
-            Error::new(Kind::Overloaded, "the node takes as many snapshots as it may")
+            Error::new(Kind::Overloaded, "too many concurrent incoming snapshots")
                 .with("limit", AT_ONCE)
         };
         let place = tokio::time::timeout(PLACE, place).await.map_err(|_| full())?;
@@ -278,7 +281,7 @@ impl Staging {
                 (Some(arrival), _) => arrival.complete(chunks)?,
                 (None, Some(place)) => staging.begin(tag, transfer, place)?.complete(chunks)?,
                 (None, None) => {
-                    return Err(Error::new(Kind::InvalidArgument, "no such snapshot has arrived")
+                    return Err(Error::new(Kind::InvalidArgument, "no such snapshot was received")
                         .with("group", tag.group));
                 }
             };
@@ -449,7 +452,7 @@ impl Staged {
         if !damaged || self.folder.as_ref().is_some_and(Folder::is_kept) {
             return error;
         }
-        Error::internal("a snapshot that has arrived cannot be installed").because(error)
+        Error::internal("a received snapshot cannot be installed").because(error)
     }
 
     /// It is installed, durably: the files can go.

@@ -1,4 +1,4 @@
-//! Snapshots on their way: in order, bounded, and gone when they are not wanted.
+//! Tests the ordering, limits and cleanup of snapshot transfers.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Folders of files that come and go: gone with whoever holds them, unless there is a mark in them.
+//! Temporary snapshot directories, removed on drop unless they contain an install marker.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -90,7 +90,7 @@ impl Drop for Folder {
             return;
         }
         if let Err(error) = blocking_in_place(|| remove(&self.path)) {
-            tracing::warn!(%error, directory = %self.path.display(), "old files cannot be removed");
+            tracing::warn!(%error, directory = %self.path.display(), "cannot remove temporary snapshot files");
         }
     }
 }

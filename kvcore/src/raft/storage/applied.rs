@@ -1,4 +1,4 @@
-//! How far a replica has applied its group's log.
+//! The stored record of a replica's last applied log position.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

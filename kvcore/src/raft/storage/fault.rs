@@ -1,8 +1,8 @@
-//! What a replica's storage was found to be: damage is told apart from all other failures.
+//! Records a replica's storage faults, distinguishing corruption from other failures.
 //!
-//! openraft passes errors on as text. But a replica whose log or state is damaged must not be started
-//! again as if nothing had happened, and one whose disk refuses to read must not go on leading, so either
-//! is noted on the way.
+//! openraft passes errors on as text. But a replica with a corrupt log or state must not simply
+//! restart, and one whose disk fails reads must not remain leader, so both conditions are recorded
+//! before the error reaches openraft.
 
 use std::io;
 use std::sync::{Arc, OnceLock};

@@ -1,8 +1,9 @@
-//! Which state of a group it is that its engine holds, for those who read there on their own.
+//! A sequence lock that lets direct engine reads detect a concurrent snapshot install.
 //!
-//! A snapshot replaces a state in several steps, and whoever reads between two of them sees neither what was nor
-//! what will be. So a reader asks before and after: if the state was whole before, and is the same after, it was
-//! whole all the while (Lameter's sequence locks, with the engine's own locks between the two questions).
+//! An install replaces the state in several steps, and a read between them sees neither the old
+//! state nor the new. So a reader checks the generation before and after. If the state was complete
+//! before and the generation is unchanged, it was complete throughout (Lameter's sequence locks,
+//! with the engine's own locks between the two checks).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,7 +1,7 @@
-//! A group's log, as openraft wants it.
+//! Implements openraft's log storage for one group.
 //!
-//! Nothing is acknowledged to openraft before the segment log has synced it. Purges do not wait: they
-//! go through the same queue, so whatever is appended after them is synced after them as well.
+//! Nothing is acknowledged to openraft before the WAL has synced it. Purges do not wait: they use
+//! the same queue, so any later append is also synced after them.
 
 use std::fmt::Debug;
 use std::io;
@@ -141,7 +141,7 @@ impl LogStore {
         let entries = self.read(from, to, APPLY_BYTES)?;
         match entries.first().map(|entry| entry.log_id.index) {
             Some(found) if go_on && found != from => {
-                Err(Error::internal("the log has forgotten what is to be applied")
+                Err(Error::internal("log entries were purged before being applied")
                     .with("index", from)
                     .with("found", found))
             }

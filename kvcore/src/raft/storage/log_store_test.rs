@@ -1,4 +1,4 @@
-//! openraft's own suite, and what is left after a restart.
+//! Runs openraft's storage test suite and tests recovery after a restart.
 
 use std::sync::Arc;
 

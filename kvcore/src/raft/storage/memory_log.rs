@@ -1,4 +1,4 @@
-//! A log that lives as long as its process, for nodes that keep everything in memory.
+//! A volatile Raft log for in-memory nodes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -56,7 +56,7 @@ impl MemoryLog {
             let last = inner.records.last_key_value().map(|(index, _)| *index);
             let last = last.or(inner.purged.map(|position| position.index));
             if last.is_some_and(|last| record.position.index != last + 1) {
-                return Err(Error::internal("log entries must follow on")
+                return Err(Error::internal("log entry indexes must be consecutive")
                     .with("last", last.unwrap_or(0))
                     .with("index", record.position.index));
             }

@@ -1,4 +1,12 @@
 //! The Raft log and the state machine, as openraft sees them.
+//!
+//! - `log_store`: a group's log, in the node's shared WAL or in a `memory_log`.
+//! - `state_machine`: applies committed entries atomically with their position (`applied`).
+//! - `generation`: lets reads detect a concurrent snapshot install.
+//! - `fault`: records corruption and read failures.
+//! - `verify`: offline checks.
+//!
+//! May import `snapshot`, but not `replication` or `group`.
 
 pub(super) mod applied;
 pub(super) mod fault;

@@ -1,13 +1,12 @@
-//! Committed entries become engine batches.
+//! Applies committed entries to the engine in atomic batches.
 //!
-//! Everything that a run of entries changes goes into one batch together with the position of the
-//! last of them and the membership in force, so that a crash leaves either all of it or none. After a
-//! crash the engine may be behind the log: the entries in between are applied again, and since the
-//! position went back with the effects, each still counts once.
+//! One batch holds the effects of a sequence of entries, the position of the last one and the
+//! current membership, so a crash keeps all or none of them. After a crash the engine may be behind
+//! the log, and the missing entries are replayed. Each takes effect exactly once, because the
+//! position was rolled back together with the effects.
 //!
-//! An engine that cannot take a batch for now, because its disk is full or it has to catch up, is no
-//! reason to give up: what was agreed on waits here until it can be applied. Everything else that an
-//! engine may fail with ends the replica.
+//! If the engine rejects a batch temporarily (full disk or write stall), the entries wait until
+//! they can be applied. Any other engine error stops the replica.
 
 use std::io;
 use std::sync::Arc;
@@ -120,7 +119,7 @@ impl StateMachine {
             let applied = || Applied::stored(engine.get(Family::Meta, &keys::applied(tag.group))?);
             // The mark may have outlived the installation, and the state gone on since.
             if !own || applied()?.position < mark.position {
-                tracing::info!(group = %tag.group, "installing a snapshot that was interrupted");
+                tracing::info!(group = %tag.group, "resuming an interrupted snapshot install");
                 import(engine.as_ref(), *tag, &mark, &staged, &|| Ok(()))?;
             }
             // It may be in memory only.
@@ -166,13 +165,13 @@ impl StateMachine {
         if applied.is_some() && log.is_empty() && purged.is_none() {
             return Err(Error::new(
                 Kind::Corruption,
-                "the log of a replica has been lost, its state has not",
+                "the replica has applied state but its log is missing",
             ));
         }
         if purged > applied {
             return Err(Error::new(
                 Kind::Corruption,
-                "the state has lost what the log has forgotten",
+                "applied index is behind the last purged log index",
             )
             .with("purged", purged.map_or(0, |position| position.index))
             .with("applied", applied.map_or(0, |position| position.index)));
@@ -397,7 +396,7 @@ impl RaftStateMachine<Consensus> for StateMachine {
             Ok(_) => None,
             Err(error) => {
                 self.parts.fault.note(&error);
-                tracing::warn!(group = %self.parts.tag.group, %error, "the log is not trimmed");
+                tracing::warn!(group = %self.parts.tag.group, %error, "skipping log compaction: cannot read the persisted position");
                 None
             }
         }
@@ -414,7 +413,7 @@ impl RaftStateMachine<Consensus> for StateMachine {
         data: SnapshotData,
     ) -> io::Result<()> {
         let SnapshotData::Staged(staged) = data else {
-            let error = Error::internal("a snapshot of one's own cannot be installed");
+            let error = Error::internal("a locally built snapshot cannot be installed");
             return Err(self.parts.fault.pass(error));
         };
         self.replace(meta, staged).await.map_err(|error| self.parts.fault.pass(error))
@@ -443,7 +442,8 @@ impl RaftSnapshotBuilder<Consensus> for Builder {
         &mut self,
     ) -> io::Result<Snapshot<Term, u64, <Consensus as RaftTypeConfig>::Node, SnapshotData>> {
         let built = self.0.take();
-        let (meta, snapshot) = built.unwrap_or_else(|| Err(io::Error::other("built before")))?;
+        let (meta, snapshot) =
+            built.unwrap_or_else(|| Err(io::Error::other("snapshot already built")))?;
         Ok(Snapshot { meta, snapshot })
     }
 }

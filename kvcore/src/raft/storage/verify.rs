@@ -1,4 +1,4 @@
-//! What is stored of a replica, told without running it: for checks of a stopped node.
+//! Reads a replica's stored state without starting it, for offline checks.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Looks at the log of a stopped node and changes nothing: what is in it, and what is wrong with it.
+//! Read-only inspection of a stopped node's WAL: reports its contents and any corruption.
 
 use std::collections::VecDeque;
 use std::ops::Range;

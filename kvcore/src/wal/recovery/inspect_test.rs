@@ -1,4 +1,4 @@
-//! An inspection sees what there is and what is wrong, and leaves all as it was.
+//! Tests that inspection reports contents and corruption without modifying files.
 
 use std::path::Path;
 

@@ -1,15 +1,16 @@
-//! Finds out what is on disk when the log is opened, and makes sure of it.
+//! Crash recovery: reads the WAL on open and makes the recovered state durable.
 //!
-//! `scan` reads the batches. The end of the log may be torn by a power failure: writing goes on in a
-//! fresh segment, whose header from then on says that nothing is missing there.
+//! `scan` reads the batches, `replay` rebuilds each group's log, and `inspect` is the read-only
+//! variant. A power failure may have torn the tail, so writing resumes in a new segment, whose
+//! header records that no batch is missing there.
 //!
-//! The last batch may have been written but not synced by a process that died: it reads well, but
-//! may lie in the kernel's memory only, even marked as clean after a failed sync. It is therefore
-//! written once more, and synced, before anything builds on it. So may names in the directory. Once
-//! that is done, the last batch gets a stamp as from the writer, unless it is one: damage to it is then
-//! found even if nobody writes before the next time.
+//! A crashed process may have written the last batch without syncing it. That batch is readable but
+//! may exist only in the page cache, even marked clean after a failed sync. So it is rewritten and
+//! synced before anything depends on it. Directory entries are synced for the same reason. A stamp
+//! (an empty batch, see `writer`) is then appended unless the last batch is one, so that later
+//! corruption is detected even if nothing more is written.
 //!
-//! None of it needs more room on the disk.
+//! Recovery needs no additional disk space.
 
 pub(super) mod inspect;
 pub(super) mod replay;

@@ -1,4 +1,4 @@
-//! Whatever the disk holds after a failure at any moment, what was acknowledged is there.
+//! Tests that acknowledged records survive a failure at any point.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,8 +1,8 @@
-//! One group's log while its records are played back.
+//! Rebuilds one group's log from its records.
 //!
-//! The oldest segments may be gone, and with them records that later ones made obsolete. Copies of live
-//! entries stand behind younger ones. So entries are gathered by index, and only at the end the log
-//! must be without a hole.
+//! The oldest segments may have been freed along with their obsolete records, and rewritten live
+//! entries appear after newer ones. So entries are collected by index, and the log is checked for
+//! gaps only at the end.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,12 +29,12 @@ impl Replay {
         let home = Home { place: Place::Stored { segment, at }, length };
         let Position { term, index } = frame.position;
         if index == u64::MAX && matches!(frame.action, Action::Entry | Action::Moved) {
-            return Err(Damage("an entry has an index behind which no log goes on"));
+            return Err(Damage("log entry index exceeds the maximum"));
         }
         match frame.action {
             Action::Entry => {
                 if self.last.is_some_and(|last| last.index >= index) {
-                    return Err(Damage("an entry does not follow the last one of its log"));
+                    return Err(Damage("stored log entry is out of sequence"));
                 }
                 self.slots.insert(index, Slot { term, home });
                 self.last = Some(frame.position);

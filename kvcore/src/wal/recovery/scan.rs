@@ -1,10 +1,9 @@
-//! Reads the batches of a log in their order: for `recovery`, which refuses a damaged log, and for
-//! `inspect`, which says what is wrong and reads on.
+//! Reads the batches of the WAL in order. Recovery fails on corruption; `inspect` reports it and
+//! continues.
 //!
-//! Batches are numbered without a gap, each segment says which batch it begins with, and batch n+1 was
-//! written only when batch n was durable. So what is no batch is one of two things. Behind the last
-//! batch of the whole log it is the torn end of a write that nobody was told about. Anywhere else
-//! something durable was lost.
+//! Batches are numbered consecutively, each segment names its first batch, and batch n+1 is written
+//! only after batch n is durable. So invalid data after the last batch of the log is a torn,
+//! unacknowledged write. Anywhere else it means that durable data was lost.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -133,7 +132,7 @@ fn first_sequence(segment: &Segment) -> Result<u64> {
     let Segment { number, file, path, .. } = segment;
     let header = SegmentHeader::read(&**file, path)?;
     if header.number != *number {
-        return Err(Error::new(Kind::Corruption, "a log segment has another one's name")
+        return Err(Error::new(Kind::Corruption, "log segment name does not match its header")
             .with("file", path.display())
             .with("number", header.number));
     }
@@ -187,7 +186,7 @@ impl Scanned {
     ) -> Result<()> {
         let segment = &found.segment;
         if let Some(first) = found.first_sequence.filter(|first| *first != self.next_sequence) {
-            let what = "a log segment begins with another batch than expected";
+            let what = "log segment starts with an unexpected batch number";
             damage.report(lost(segment, 0, what))?;
             self.next_sequence = first;
         }
@@ -202,7 +201,7 @@ impl Scanned {
             if later.is_none() && end.is_none_or(|end| end == u64::MAX) {
                 return Ok(());
             }
-            let what = "a batch of the log is damaged or missing";
+            let what = "log batch is corrupt or missing";
             damage.report(lost(segment, reader.offset, what))?;
             match later {
                 Some((offset, sequence)) if end.is_none_or(|end| sequence < end) => {
@@ -245,7 +244,7 @@ impl Scanned {
         self.batches += 1;
         reader.pass(&summary);
         if !whole {
-            damage.report(lost(segment, offset, "a batch is longer than its records"))?;
+            damage.report(lost(segment, offset, "log batch has trailing bytes"))?;
         }
         Ok(true)
     }

@@ -1,4 +1,4 @@
-//! Damage is found, or it harms nothing.
+//! Tests that corruption is either detected or harmless.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! A file system for tests. It keeps a journal of everything, from which it makes what a power failure
-//! at any moment may have left; it can hold syncs back, fail, and be full.
+//! A fake file system. It journals every operation to reconstruct what a power failure at any point
+//! could leave, and can delay syncs, fail calls and simulate a full disk.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,5 +1,5 @@
-//! What logs should hold, kept beside them: for tests that fail the disk at any moment and ask whether
-//! what was acknowledged is there.
+//! A reference model of the logs, for checking that acknowledged records survive a disk failure at
+//! any point.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
