@@ -1,4 +1,4 @@
-//! Between what goes over the wire and the types of the ground floor.
+//! Conversions between protobuf messages and the types in `types`.
 
 use bytes::Bytes;
 
@@ -32,7 +32,7 @@ macro_rules! bodies {
             fn try_from(reply: reply::Body) -> Result<message::$reply> {
                 match reply {
                     reply::Body::$reply(message) => Ok(message),
-                    _ => Err(Error::internal("the reply does not belong to the request")
+                    _ => Err(Error::internal("the reply type does not match the request")
                         .with("expected", stringify!($reply))),
                 }
             }
@@ -133,7 +133,8 @@ pub fn group_id(number: u32) -> Result<GroupId> {
 /// `InvalidArgument` naming the field, if it is not there.
 pub fn required<T>(field: Option<T>, name: &'static str) -> Result<T> {
     field.ok_or_else(|| {
-        Error::new(Kind::InvalidArgument, "the message lacks a field").with("field", name)
+        Error::new(Kind::InvalidArgument, "the message is missing a required field")
+            .with("field", name)
     })
 }
 
@@ -182,7 +183,10 @@ impl TryFrom<message::Execute> for Command {
             execute::Operation::Get(_)
             | execute::Operation::GetMany(_)
             | execute::Operation::Scan(_) => {
-                return Err(Error::new(Kind::InvalidArgument, "a read is no command"));
+                return Err(Error::new(
+                    Kind::InvalidArgument,
+                    "expected a write operation, got a read",
+                ));
             }
         };
         Ok(Command {
@@ -224,7 +228,9 @@ pub fn executed(outcome: Outcome, epoch: Epoch) -> Result<message::Executed> {
         Outcome::Batch { outcomes } => executed::Result::Changed(message::Changed {
             outcomes: outcomes.into_iter().map(part).collect::<Result<_>>()?,
         }),
-        Outcome::Refused { .. } => return Err(Error::internal("a refusal is an error")),
+        Outcome::Refused { .. } => {
+            return Err(Error::internal("a rejected command cannot be encoded as a result"));
+        }
     };
     Ok(message::Executed { epoch: epoch.0, leader: 0, result: Some(result) })
 }
@@ -233,7 +239,7 @@ fn part(outcome: Outcome) -> Result<message::Outcome> {
     let outcome = match outcome {
         Outcome::Put { revision } => outcome::Outcome::Revision(message::Revision { revision }),
         Outcome::Deleted { existed } => outcome::Outcome::Deleted(message::Deleted { existed }),
-        _ => return Err(Error::internal("a batch came to something else")),
+        _ => return Err(Error::internal("unexpected outcome type in a batch")),
     };
     Ok(message::Outcome { outcome: Some(outcome) })
 }
@@ -252,7 +258,7 @@ impl TryFrom<message::Executed> for Outcome {
                 let outcomes = changed.outcomes.into_iter().map(Outcome::try_from);
                 Ok(Outcome::Batch { outcomes: outcomes.collect::<Result<_>>()? })
             }
-            _ => Err(Error::internal("the reply does not belong to a mutation")),
+            _ => Err(Error::internal("unexpected reply type for a write")),
         }
     }
 }
@@ -267,7 +273,7 @@ impl TryFrom<message::Outcome> for Outcome {
             Some(outcome::Outcome::Deleted(deleted)) => {
                 Ok(Outcome::Deleted { existed: deleted.existed })
             }
-            None => Err(Error::internal("a change was answered with something else")),
+            None => Err(Error::internal("unexpected reply type for a change")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What this floor reads from strangers, opened for `tests/fuzz` and nobody else.
+//! Exposes this layer's parsers of untrusted input to `tests/fuzz`. Not for other use.
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ const ROOM: usize = 1 << 20;
 /// # Errors
 /// `Unavailable`, with which the link ends.
 pub fn decode(bytes: Bytes) -> Result<Packet> {
-    Packet::decode(bytes).map_err(|error| Error::new(Kind::Unavailable, "no packet").because(error))
+    Packet::decode(bytes)
+        .map_err(|error| Error::new(Kind::Unavailable, "cannot decode the packet").because(error))
 }
 
 /// A packet as it is sent.
@@ -39,7 +40,9 @@ pub fn greet(ours: &Identity, packet: Packet, time_ms: u64) -> Result<Caller> {
     let mut incoming = stream::iter([Ok(packet)]);
     let hello = receive(&mut incoming).now_or_never();
     ours.admit(
-        hello.ok_or_else(|| Error::internal("a packet that is there is waited for"))??,
+        hello.ok_or_else(|| {
+            Error::internal("the handshake blocked although a packet was ready")
+        })??,
         time_ms,
     )
 }

@@ -1,4 +1,5 @@
-//! What is asked by programs that have no link: plain gRPC calls.
+//! The interface of the gRPC gateway, which serves public RPCs to programs that use no distkv
+//! library.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The incoming side: who asks, and what answers.
+//! The interface for incoming requests: the caller's identity and the request handler.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub trait Handler: Send + Sync + 'static {
         _request: request::Body,
         _timeout: Duration,
     ) -> Result<Answer> {
-        Err(Error::new(Kind::Unavailable, "this process relays no requests"))
+        Err(Error::new(Kind::Unavailable, "this process does not relay requests"))
     }
 }
 
@@ -66,7 +66,7 @@ pub(super) fn answer(
         match tokio::time::timeout(timeout, answer).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(panicked()),
-            Err(_) => Err(Error::new(Kind::Timeout, "the request was not answered in time")
+            Err(_) => Err(Error::new(Kind::Timeout, "timed out handling the request")
                 .with("timeout_ms", timeout.as_millis())),
         }
     }

@@ -1,8 +1,8 @@
-//! What goes over a link: the types made from `proto/distkv/v1`.
+//! The protobuf types generated from `proto/distkv/v1`.
 //!
-//! A request is a variant of [`request::Body`], a reply one of [`reply::Body`]; each names its message
-//! type, which says the rest. Every `bytes` field is a slice of the packet that it came in: copy it
-//! before keeping it for long, or a small key keeps a large packet in memory.
+//! A request is a variant of [`request::Body`], and a reply one of [`reply::Body`]. Every `bytes`
+//! field is a slice of the packet that it arrived in. Copy it before storing it, or a small key
+//! keeps a large packet in memory.
 
 pub use wire::*;
 

@@ -1,37 +1,40 @@
-//! Calls between processes: a link for each pair, and what goes over it.
+//! RPC between processes.
 //!
-//! Two processes of a cluster talk over one **link**: a long-lived gRPC stream that carries packets of
-//! frames both ways. Whoever dialed, either side may ask over it, so a pair of nodes needs no second
-//! connection, and a client is reached over the one that it opened itself. One stream instead of one
-//! gRPC call for each request costs a fiftieth of the processor time, since whatever waits at the same
-//! moment travels in the same packet. Only snapshots, which are large and can wait, have a link of their
-//! own beside it, so that nothing stands behind them.
+//! Two processes share one **link**: a long-lived bidirectional gRPC stream that carries packets of
+//! frames. Either side may send requests, so two nodes need one connection, and a client is reached
+//! over the one that it opened. Frames that are queued together share a packet, so a request takes
+//! about 1/50 of the CPU time of a separate gRPC call. Snapshots use a second link to avoid
+//! head-of-line blocking.
 //!
-//! The life of a call: a [`Peer`] stands for one process, known by its node id or by its address.
-//! [`Peer::call`] asks the [`Pool`] for the link there; if there is none, a new one is put in place
-//! and dialed, and calls wait in it. The request goes into the link's `queue`, in one of three lanes:
-//! elections before appends, and those before what clients ask. The link's writer takes what is there, up to 256 KiB,
-//! and sends it; it never waits for more to come. On the other side the link's reader hands each
-//! request, in order, to the [`Handler`], lets the future it gets run beside the others (`serving`),
-//! and queues the reply. The reply finds its caller by the number of the call (`calls`).
+//! # Request path
 //!
-//! A link begins with a `hello` each way: who is there, of which cluster? Processes of two clusters
-//! refuse each other; a node that is found under another's address is not talked to. Then the link
-//! enters the `slots`, where calls look for it, under the node that it leads to.
+//! A [`Peer`] names a process by node id or address. [`Peer::call`] gets its link from the
+//! [`Pool`], which dials if there is none; calls queue meanwhile. The send queue has three priority
+//! classes: elections, appends, then client requests. The writer sends up to 256 KiB of queued
+//! frames and never waits for more. The receiver passes requests to the [`Handler`] in order and
+//! runs the resulting futures concurrently. Replies are matched by call number.
 //!
-//! What can go wrong has one of few outcomes. What was not sent fails with `Unavailable`, what was
-//! sent and not answered with `Timeout`: the caller always knows whether it may simply try again. A
-//! link that falls silent is noticed by pings after two seconds, if anybody waits for it (`activity`), and a peer that cannot be dialed
-//! fails calls at once for a short while. Everything is bounded: the bytes in a queue, the requests
-//! and bytes being handled, the calls waiting, the connections accepted, the time for a hello; at a
-//! bound the answer is `Overloaded`. The requests of replicas have room of their own, because those of
-//! clients wait for them.
+//! # Invariants
 //!
-//! Programs that have no link, because they know gRPC and nothing of us, make plain calls instead: a [`Front`] answers
-//! them. Each costs what fifty calls over a link cost. What all of them hold, requests and answers, has a budget of its own.
+//! - A link starts with a handshake. A peer of another cluster, or an unexpected node at an
+//!   address, is refused.
+//! - An unsent request fails with `Unavailable`, and a sent but unanswered one with `Timeout`, so
+//!   the caller knows whether a retry is safe.
+//! - Keepalive pings detect a silent link in use after 2 s. After a failed dial, calls fail fast
+//!   for a short time.
+//! - Queued bytes, requests and bytes in flight, pending calls and accepted connections are
+//!   bounded; at a limit the error is `Overloaded`. The handshake has a timeout.
+//! - Raft requests have their own memory quota, because client requests wait for them. Public RPCs
+//!   have another, which covers requests and responses.
 //!
-//! `grpc` is the only place that knows what a link travels on, and [`message`] and [`convert`] are the
-//! only ones that know how it is written down.
+//! # Files
+//!
+//! - `link` implements one link, `grpc` the transport, and `pool` all links of a process. Of these
+//!   three, each imports only those before it.
+//! - `handler` is the interface for requests over links, and `gateway` ([`Front`]) that for public
+//!   RPCs.
+//! - [`message`] and [`convert`] define the wire format.
+//! - `fuzzing` exposes the parsers to fuzz tests.
 
 pub mod convert;
 #[doc(hidden)]

@@ -1,7 +1,8 @@
-//! What every plain call passes: before its request is read, and when it is answered.
+//! Admission control for public RPCs.
 //!
-//! A call takes room of the budget of all plain calls, first for itself, then for its request as soon as that says how
-//! long it is. It is answered in time, with an error that says what it is; so are requests that cannot be read.
+//! An RPC reserves memory from a quota that all public RPCs share: first for the call itself, then
+//! for its request as soon as the length is known. Timeouts and undecodable requests are answered
+//! with a typed error.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -130,7 +131,7 @@ fn said(headers: &http::HeaderMap) -> Option<Duration> {
 }
 
 fn late() -> Error {
-    Error::new(Kind::Timeout, "the call was not answered in time")
+    Error::new(Kind::Timeout, "timed out handling the call")
 }
 
 /// What tonic refuses by itself is a request that it cannot read; its caller is told as for any other error.
@@ -142,9 +143,9 @@ fn explained(response: http::Response<Body>) -> http::Response<Body> {
     let Some(refusal) = Status::from_header_map(headers) else { return response };
     let (kind, what) = match refusal.code() {
         Code::Ok => return response,
-        Code::Unimplemented => (Kind::Unsupported, "a call that is not known here"),
+        Code::Unimplemented => (Kind::Unsupported, "this node does not support the gRPC method"),
         Code::OutOfRange => (Kind::TooLarge, "the request is too large"),
-        _ => (Kind::InvalidArgument, "the request cannot be read"),
+        _ => (Kind::InvalidArgument, "cannot decode the request"),
     };
     let error = match refusal.message() {
         "" => Error::new(kind, what),
@@ -217,8 +218,11 @@ impl Stream for Receiving {
                     let idle =
                         this.idle.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALLED)));
                     ready!(idle.as_mut().poll(context));
-                    let error = Error::new(Kind::Unavailable, "the request has stopped coming")
-                        .with("waited_ms", STALLED.as_millis());
+                    let error = Error::new(
+                        Kind::Unavailable,
+                        "timed out waiting for the rest of the request",
+                    )
+                    .with("waited_ms", STALLED.as_millis());
                     return Poll::Ready(Some(Err(status(&error))));
                 }
             }

@@ -1,4 +1,4 @@
-//! The dialing side.
+//! Opens outgoing connections and starts a link's gRPC stream on them.
 
 use std::task::{Context, Poll};
 

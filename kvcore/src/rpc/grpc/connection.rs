@@ -1,4 +1,4 @@
-//! One accepted TCP connection, and the patience with it.
+//! An accepted TCP connection with handshake and shutdown timeouts.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -131,7 +131,10 @@ impl Connection {
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         self.over = self.over || self.patience.as_mut().poll(context).is_ready();
         if self.over {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "the connection's time is up"));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the connection's handshake or shutdown timed out",
+            ));
         }
         Ok(())
     }

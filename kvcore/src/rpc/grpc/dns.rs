@@ -1,4 +1,4 @@
-//! Names of hosts.
+//! Host name resolution.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -47,7 +47,7 @@ impl Names {
         };
         let Ok(found) = found.await else {
             self.0.lock().remove(&name);
-            return Err(io::Error::other("the lookup has panicked"));
+            return Err(io::Error::other("the DNS lookup panicked"));
         };
         found.map(Vec::into_iter).map_err(|error| io::Error::new(error.kind(), error))
     }

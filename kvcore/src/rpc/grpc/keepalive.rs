@@ -1,8 +1,8 @@
-//! When a connection asks whether the other side is there.
+//! Schedules HTTP/2 keepalive pings.
 //!
-//! Hyper pings a connection over which nothing has come for a while, and ends it if there is no answer in time. It goes
-//! by a clock that we give it, and ours stands still while nothing is under way: a link between two nodes, and one over
-//! which somebody waits for an answer, is pinged every half second; a client that does nothing, twice a minute.
+//! Hyper pings a silent connection and closes it if the ping times out. This module gives hyper a
+//! timer that pauses while the connection is idle. A link between two nodes, or one with a call in
+//! flight, is pinged every 500 ms; an idle client every 30 s.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};

@@ -1,11 +1,17 @@
-//! The one place that knows the transport: gRPC over HTTP/2.
+//! The transport: gRPC over HTTP/2.
 //!
-//! A server takes links in, a client dials them; either way what comes out is a stream and a sink of
-//! packets, and everything above works on those alone. So another transport, or a network made up for
-//! a test, stands beside this folder and nothing else changes. Beside links a server takes plain calls, from
-//! programs that know gRPC and nothing of us (`gate`, `plain`). What is chosen here: windows of
-//! a size that memory has room for, pings that notice a silent peer (`pings`), no delay before small packets. For the sake
-//! of the pings connections are made with hyper, on which tonic stands, and not with tonic's own servers and channels.
+//! An accepted or dialed connection yields a stream and a sink of packets. Links depend only on
+//! those, so another transport or a simulated network can replace this one. Connections use bounded
+//! flow-control windows and `TCP_NODELAY`. They are built on hyper directly, not on tonic's servers
+//! and channels, to control keepalive pings.
+//!
+//! - `client` dials, and `dns` resolves host names.
+//! - `server` accepts; `connection` and `connection_limit` enforce timeouts and limits on
+//!   connections.
+//! - `services` implements the public RPCs, `admission` their admission control, and `status` their
+//!   errors.
+//! - `keepalive` detects silent peers.
+//! - `sending` keeps memory reserved until a message is sent.
 
 use futures::channel::mpsc;
 use futures::stream::BoxStream;

@@ -1,6 +1,7 @@
-//! What is sent, and what it holds until it has been sent: room, above all.
+//! Keeps the resources of an outgoing message, mainly its memory quota, until it has been sent.
 //!
-//! The transport takes a whole message as soon as its reader takes a byte, so each piece of it has its part with it.
+//! The transport takes a whole message as soon as the receiver reads one byte, so each chunk
+//! carries its share of the reservation.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The accepting side.
+//! The gRPC server: accepts connections, and serves links, public RPCs, health checks and
+//! reflection.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -87,7 +88,7 @@ pub(in crate::rpc) async fn serve(
                     .add_service(InterceptedService::new(alpha, visit));
             }
             (Err(error), _) | (_, Err(error)) => {
-                tracing::error!(%error, "services cannot be described to clients");
+                tracing::error!(%error, "cannot start gRPC reflection");
             }
         }
     }
@@ -219,7 +220,7 @@ async fn carry(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection has failed");
+        tracing::debug!(%error, "connection failed");
     }
 }
 
@@ -238,7 +239,9 @@ impl Peer for Service {
         let bell = request.extensions().get::<Doorbell>();
         let door = bell.and_then(Doorbell::enter);
         let door = door.ok_or_else(|| {
-            Status::failed_precondition("a connection carries one link in its life")
+            Status::failed_precondition(
+                "this connection has already carried a link; open a new connection",
+            )
         })?;
         let incoming = request.into_inner().map_err(|status| lost(&status)).boxed();
         let (outgoing, packets) = packets();

@@ -1,4 +1,4 @@
-//! Plain calls: the services that need no link.
+//! The public gRPC services, `Kv` and `Cluster`. Every call must have passed admission control.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ pub(super) struct Plain(pub(super) Arc<dyn Front>);
 /// What is asked, and what the gate has noted of the call.
 fn opened<T>(mut request: Request<T>) -> Result<(T, Call), Status> {
     let call = request.extensions_mut().remove::<Call>();
-    let call = call.ok_or_else(|| status(&Error::internal("a call that did not pass the gate")))?;
+    let call =
+        call.ok_or_else(|| status(&Error::internal("the call bypassed admission control")))?;
     Ok((request.into_inner(), call))
 }
 

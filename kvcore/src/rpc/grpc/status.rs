@@ -1,4 +1,4 @@
-//! Errors as gRPC knows them: a status code, and what distkv has to say besides, for machines to read.
+//! Maps errors to a gRPC status code with machine-readable details.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Whether anything is under way over a connection: only then is it worth asking whether the other side is there.
+//! Tracks whether a connection is in use. Only such a connection needs frequent keepalive pings.
 
 use std::sync::Arc;
 

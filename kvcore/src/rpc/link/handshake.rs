@@ -1,4 +1,7 @@
-//! The first frame each way: who is there, and may we talk?
+//! The handshake: the first frame in each direction identifies its sender.
+//!
+//! A link is refused if the protocol versions or cluster ids differ, or if two nodes' wall clocks
+//! are too far apart.
 
 use futures::{Sink, SinkExt, Stream, StreamExt};
 
@@ -61,16 +64,22 @@ impl Identity {
     /// an address or an id that makes no sense, `Unavailable` for a node whose clock differs too much.
     pub(crate) fn admit(&self, theirs: Hello, time_ms: u64) -> Result<Caller> {
         if theirs.protocol != PROTOCOL {
-            return Err(Error::new(Kind::Unsupported, "the other side speaks another protocol")
-                .with("theirs", theirs.protocol)
-                .with("ours", PROTOCOL));
+            return Err(Error::new(
+                Kind::Unsupported,
+                "the peer uses an incompatible protocol version",
+            )
+            .with("theirs", theirs.protocol)
+            .with("ours", PROTOCOL));
         }
         let cluster = convert::cluster_id(&theirs.cluster)?;
         match (cluster, self.cluster) {
             (Some(theirs), Some(ours)) if theirs != ours => {
-                return Err(Error::new(Kind::WrongCluster, "the cluster is another one")
-                    .with("theirs", theirs)
-                    .with("ours", ours));
+                return Err(Error::new(
+                    Kind::WrongCluster,
+                    "the peer belongs to another cluster; check the address",
+                )
+                .with("theirs", theirs)
+                .with("ours", ours));
             }
             _ => {}
         }
@@ -81,7 +90,7 @@ impl Identity {
         if node.is_some() && self.node.is_some() && told && differ > CLOCKS_MS {
             return Err(Error::new(
                 Kind::Unavailable,
-                "the clocks of two nodes differ by too much",
+                "the clocks of two nodes differ by too much; synchronize them",
             )
             .with("theirs_ms", theirs.time_ms)
             .with("ours_ms", time_ms)
@@ -104,7 +113,7 @@ where
     outgoing
         .send(packet.into())
         .await
-        .map_err(|_| unavailable("the link was closed before a hello"))
+        .map_err(|_| unavailable("the connection closed before the handshake"))
 }
 
 /// Waits for the other side's hello, which comes in a packet of its own.
@@ -116,12 +125,13 @@ where
     I: Stream<Item = Result<Packet>> + Unpin,
 {
     let packet = incoming.next().await;
-    let packet = packet.ok_or_else(|| unavailable("the link was closed before a hello"))??;
+    let packet =
+        packet.ok_or_else(|| unavailable("the connection closed before the handshake"))??;
     let mut frames = packet.frames.into_iter();
     match (frames.next().and_then(|frame| frame.body), frames.next()) {
         (Some(frame::Body::Hello(hello)), None) => Ok(hello),
         (Some(frame::Body::Failure(failure)), None) => Err(convert::error(failure)),
-        _ => Err(unavailable("the link did not begin with a hello")),
+        _ => Err(unavailable("the peer's first frame is not a handshake")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The requests of one link that are being handled.
+//! Runs the incoming requests of one link, within limits on their number and memory.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ impl Permit {
     /// something: that is done by now, so `Timeout` leaves it open.
     pub(crate) fn refusal(&self, bytes: usize, limit: usize) -> Error {
         let kind = if self.changes { Kind::Timeout } else { Kind::Overloaded };
-        Error::new(kind, "too many bytes of answers wait to be sent")
+        Error::new(kind, "the memory quota for unsent responses is exceeded")
             .with("bytes", bytes)
             .with("limit", limit)
     }
@@ -144,11 +144,15 @@ impl Serving {
         let bytes = request.encoded_len() + OVERHEAD;
         let timeout = Duration::from_millis(request.timeout_ms.max(1).into()).min(LONGEST_WAIT);
         let body = request.body.ok_or_else(|| {
-            Error::new(Kind::Unsupported, "the request is not known to this version")
+            Error::new(
+                Kind::Unsupported,
+                "this version does not support the request; upgrade the node",
+            )
         })?;
-        let handler = self.handler.as_ref().ok_or_else(|| {
-            Error::new(Kind::Unsupported, "this process does not answer requests")
-        })?;
+        let handler = self
+            .handler
+            .as_ref()
+            .ok_or_else(|| Error::new(Kind::Unsupported, "this process does not serve requests"))?;
         let permit = self.permit(&body, bytes)?;
         let answer = match convert::node_id(request.relay_to) {
             None => Either::Left(answer(handler.as_ref(), &self.caller, body, timeout)),
@@ -178,12 +182,15 @@ impl Serving {
             _ => (&self.others, &self.budgets.others),
         };
         let request = Arc::clone(requests).try_acquire_owned().map_err(|_| {
-            Error::new(Kind::Overloaded, "too many requests of one link are being handled")
-                .with("limit", REQUESTS)
+            Error::new(
+                Kind::Overloaded,
+                "too many requests in flight from one connection; retry later",
+            )
+            .with("limit", REQUESTS)
         })?;
         // One that is larger than all there is goes alone.
         let room = budget.take(bytes.min(budget.limit())).map_err(|_| {
-            Error::new(Kind::Overloaded, "too many bytes of requests are being handled")
+            Error::new(Kind::Overloaded, "too many bytes of requests in flight; retry later")
                 .with("bytes", bytes)
                 .with("limit", budget.limit())
         })?;

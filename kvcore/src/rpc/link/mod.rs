@@ -1,5 +1,12 @@
-//! One live stream between two processes. It knows nothing of what carries it: a sink and a stream
-//! of packets are enough.
+//! A link: one bidirectional stream between two processes, over any sink and stream of packets.
+//!
+//! If a link is lost, unsent calls fail with `Unavailable` and sent ones with `Timeout`.
+//!
+//! - `handshake` identifies and checks the peer.
+//! - `send_queue` holds outgoing frames by priority.
+//! - `pending` matches replies to calls.
+//! - `inbound` runs incoming requests.
+//! - `activity` tracks whether the link is in use.
 
 pub(super) mod activity;
 pub(super) mod handshake;
@@ -46,7 +53,7 @@ impl Ending {
 
     /// The end of everything in this process.
     pub(super) fn closed() -> Ending {
-        Ending::new(Kind::Closed, "the links of this process are closed")
+        Ending::new(Kind::Closed, "the connection pool is closed")
     }
 
     /// The answer to what has not been sent.
@@ -125,8 +132,11 @@ impl Link {
                 .with("limit", limits::MESSAGE_BYTES));
         }
         let (call, answer) = self.calls.open().map_err(|refusal| match refusal {
-            Refusal::Full => Error::new(Kind::Overloaded, "too many calls over one link")
-                .with("limit", OPEN_CALLS),
+            Refusal::Full => Error::new(
+                Kind::Overloaded,
+                "too many calls in flight on one connection; retry later",
+            )
+            .with("limit", OPEN_CALLS),
             Refusal::Closed => self.why_ended(),
         })?;
         let deadline = Instant::now() + timeout;
@@ -135,9 +145,12 @@ impl Link {
         let frame = Frame { call, body: Some(frame::Body::Request(request)) };
         match self.queue.push(lane, frame, None) {
             Ok(()) => Ok(pending),
-            Err(Refusal::Full) => Err(Error::new(Kind::Overloaded, "the link's queue is full")
-                .with("bytes", bytes)
-                .with("limit", self.queue.limit())),
+            Err(Refusal::Full) => Err(Error::new(
+                Kind::Overloaded,
+                "the connection's send queue is full; retry later",
+            )
+            .with("bytes", bytes)
+            .with("limit", self.queue.limit())),
             Err(Refusal::Closed) => Err(self.why_ended()),
         }
     }
@@ -158,7 +171,7 @@ impl Link {
         let held = permit.and_then(|permit| permit.hold(frame.encoded_len()).ok());
         if let Err(Refusal::Full) = self.queue.push(Lane::Urgent, frame, held) {
             // There is room for thousands of failures: the other side sends and does not read.
-            self.end(Ending::new(Kind::Unavailable, "the other side does not read its answers"));
+            self.end(Ending::new(Kind::Unavailable, "the peer is not reading its responses"));
         }
     }
 
@@ -168,7 +181,7 @@ impl Link {
         let reply = Reply { body: Some(body) };
         let bytes = reply.encoded_len();
         if bytes > limits::MESSAGE_BYTES {
-            return Err(Error::internal("the reply is larger than a message may be")
+            return Err(Error::internal("the reply exceeds the message size limit")
                 .with("bytes", bytes)
                 .with("limit", limits::MESSAGE_BYTES));
         }
@@ -223,10 +236,12 @@ impl Link {
             Ok(Ok(stage)) => match &*stage {
                 Stage::Open(caller) => Ok(Arc::clone(caller)),
                 Stage::Ended(ending) => Err(ending.error()),
-                Stage::Opening => Err(Error::internal("the link is neither open nor ended")),
+                Stage::Opening => {
+                    Err(Error::internal("the link is still opening after the wait ended"))
+                }
             },
-            Ok(Err(_)) => Err(Error::internal("the link is gone although it is in use")),
-            Err(_) => Err(Error::new(Kind::Unavailable, "no link came up in time")
+            Ok(Err(_)) => Err(Error::internal("the link was dropped while in use")),
+            Err(_) => Err(Error::new(Kind::Unavailable, "timed out connecting to the peer")
                 .with("timeout_ms", timeout.as_millis())),
         }
     }
@@ -244,7 +259,7 @@ impl Link {
     fn why_ended(&self) -> Error {
         match &*self.stage.borrow() {
             Stage::Ended(ending) => ending.error(),
-            _ => Error::new(Kind::Unavailable, "the link has ended"),
+            _ => Error::new(Kind::Unavailable, "the connection is closed"),
         }
     }
 }
@@ -283,7 +298,7 @@ impl Pending {
         }
         match self.link.calls.abandon(self.call) {
             Abandoned::Unsent => {
-                Err(Error::new(Kind::Unavailable, "the request could not be sent in time"))
+                Err(Error::new(Kind::Unavailable, "timed out before the request was sent"))
             }
             Abandoned::Sent => Err(no_answer()),
             // The answer came in the very moment that the time was up.
@@ -304,7 +319,7 @@ impl Drop for Pending {
 }
 
 fn no_answer() -> Error {
-    Error::new(Kind::Timeout, "no answer came in time")
+    Error::new(Kind::Timeout, "timed out waiting for the response")
 }
 
 /// Carries a link over a pair of a stream and a sink until either ends, or the link is ended; then
@@ -337,7 +352,7 @@ where
         let packet = match incoming.next().await {
             Some(Ok(packet)) => packet,
             Some(Err(error)) => return Ending::new(Kind::Unavailable, error.to_string()),
-            None => return Ending::new(Kind::Unavailable, "the other side closed the link"),
+            None => return Ending::new(Kind::Unavailable, "the peer closed the connection"),
         };
         for Frame { call, body } in packet.frames {
             match body {
@@ -350,7 +365,7 @@ where
                     link.calls.answer(call, Err(convert::error(failure)));
                 }
                 Some(frame::Body::Hello(_)) => {
-                    return Ending::new(Kind::Unavailable, "the other side said hello twice");
+                    return Ending::new(Kind::Unavailable, "the peer sent a second handshake");
                 }
                 // Of a kind that only newer versions know: not for us.
                 None => {}
@@ -360,7 +375,7 @@ where
 }
 
 fn unknown_reply() -> Error {
-    Error::internal("the reply is not known to this version")
+    Error::internal("this version does not support the reply type")
 }
 
 async fn write<O>(link: &Link, mut outgoing: O) -> Ending
@@ -373,7 +388,7 @@ where
     };
     while let Some(parcel) = link.queue.take(PACKET_BYTES, wanted).await {
         if outgoing.send(parcel).await.is_err() {
-            return Ending::new(Kind::Unavailable, "the other side closed the link");
+            return Ending::new(Kind::Unavailable, "the peer closed the connection");
         }
     }
     Ending::from(&link.why_ended())

@@ -1,4 +1,4 @@
-//! Links over channels: whatever carries packets will do.
+//! Tests of links over in-memory channels.
 
 use futures::FutureExt;
 use futures::channel::mpsc;
@@ -114,7 +114,7 @@ async fn one_who_asks_and_never_reads_is_dropped() {
         }
     };
     tokio::time::timeout(SOON, flood).await.expect("the link ends");
-    assert!(task.await.unwrap().error().message().contains("does not read"));
+    assert!(task.await.unwrap().error().message().contains("is not reading"));
     assert!(link.caller().is_none());
 }
 

@@ -1,4 +1,5 @@
-//! The calls of one link that wait for their answers.
+//! The calls in flight on one link. Records whether each was sent, which decides its error if the
+//! link is lost.
 
 use std::collections::HashMap;
 
@@ -96,8 +97,10 @@ impl Calls {
         };
         for call in waiting.into_values() {
             let error = match call.sent {
-                true => Error::new(Kind::Timeout, "the link was lost before the answer came")
-                    .because(unsent()),
+                true => {
+                    Error::new(Kind::Timeout, "the connection was lost before the response arrived")
+                        .because(unsent())
+                }
                 false => unsent(),
             };
             drop(call.answer.send(Err(error)));

@@ -1,4 +1,4 @@
-//! What waits to be sent over one link: three lanes, each bounded in bytes.
+//! The send queue of one link: three priority classes, each bounded in bytes.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Links that are lost, fall silent, or never come to be.
+//! Tests of links that break, go silent or fail to connect.
 
 use super::*;
 

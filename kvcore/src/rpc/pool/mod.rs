@@ -1,4 +1,8 @@
-//! All links of one process.
+//! The connection pool: dials, accepts and owns all links of one process.
+//!
+//! - `peer` is the handle for calling one process.
+//! - `slots` maps each peer to its link and connection state.
+//! - `incarnations` detects rolled-back data directories and duplicate node ids.
 
 pub(super) mod incarnations;
 pub(super) mod peer;
@@ -110,7 +114,10 @@ impl Pool {
         self.0.identity.lock().cluster = Some(cluster);
         let foreign = self.0.slots.lock().foreign(cluster);
         for link in foreign {
-            link.end(Ending::new(Kind::Unavailable, "the node has come to a cluster"));
+            link.end(Ending::new(
+                Kind::Unavailable,
+                "the connection was reset because the node joined a cluster",
+            ));
         }
     }
 
@@ -153,7 +160,7 @@ impl Pool {
                 cluster: Identity::default().admit(theirs, 0)?.cluster,
             })
         };
-        let late = |_| Err(Error::new(Kind::Unavailable, "the peer did not answer in time"));
+        let late = |_| Err(Error::new(Kind::Unavailable, "timed out waiting for the peer"));
         tokio::time::timeout(DIAL, probe)
             .await
             .unwrap_or_else(late)
@@ -266,7 +273,7 @@ impl Inner {
         let mut tasks = self.tasks.lock();
         let tasks = tasks.as_mut().ok_or_else(|| Ending::closed().error())?;
         let runtime = self.runtime.as_ref().ok_or_else(|| {
-            Error::internal("the links of this process were made outside of a runtime")
+            Error::internal("the connection pool was created outside a Tokio runtime")
         })?;
         while tasks.try_join_next().is_some() {}
         tasks.spawn_on(task, runtime);
@@ -384,7 +391,7 @@ async fn dial(pool: Weak<Inner>, target: Target, address: Arc<str>, lifeline: Li
     let greeted = tokio::select! {
         greeted = tokio::time::timeout(DIAL, greet(&pool, &link, &target, &address)) => {
             greeted.unwrap_or_else(|_| {
-                Err(Error::new(Kind::Unavailable, "the peer did not answer in time"))
+                Err(Error::new(Kind::Unavailable, "timed out waiting for the peer"))
             })
         }
         ending = link.ended() => Err(ending.error()),

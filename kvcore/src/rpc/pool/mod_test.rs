@@ -1,4 +1,4 @@
-//! Two processes, played by two pools, over real loopback sockets.
+//! Tests of two pools connected over loopback sockets.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;

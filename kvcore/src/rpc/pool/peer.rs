@@ -1,4 +1,4 @@
-//! The outgoing side: one process to call.
+//! A handle for sending requests to one process.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What links hold at once has its bounds.
+//! Tests of the memory quotas of links.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Which link leads where: the state of each process that was ever called or that has called.
+//! Maps each peer that was dialed or has connected to its link and connection state.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
