@@ -1,4 +1,5 @@
-//! What all parts of a running node share.
+//! The state shared by all tasks of a running node, with helpers to query members and propose
+//! metadata changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -181,8 +182,11 @@ impl Core {
         if self.metadata.group().leads() {
             let decided = tokio::time::timeout(timeout, self.metadata.decide(change)).await;
             return decided.unwrap_or_else(|_| {
-                Err(Error::new(Kind::Timeout, "the change was not decided in time")
-                    .with("timeout_ms", timeout.as_millis()))
+                Err(Error::new(
+                    Kind::Timeout,
+                    "timed out waiting for the metadata change to commit",
+                )
+                .with("timeout_ms", timeout.as_millis()))
             });
         }
         let leader = match self.metadata.group().leader() {
@@ -194,7 +198,7 @@ impl Core {
         let propose = message::Propose { command: change.encode()? };
         match self.pool.node(leader).call(request::Body::Propose(propose), timeout).await? {
             reply::Body::Proposed(proposed) => Decision::decode(&proposed.outcome)?.into_result(),
-            _ => Err(Error::internal("a change was answered with something else")),
+            _ => Err(Error::internal("unexpected reply type for a change")),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The replicas on this node.
+//! Owns this node's partition replicas: starts those that the cluster metadata assigns to it, and
+//! stops and deletes the others.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -177,16 +178,16 @@ impl Host {
     /// A disk that refuses to read may do so for a moment only; so the replica is stopped and started
     /// again, and taken for damaged when that does not help.
     fn found_unreadable(&self, partition: PartitionId, replica: ReplicaId, refusal: &Error) {
-        tracing::error!(%partition, %replica, error = %refusal, "a replica cannot be read");
+        tracing::error!(%partition, %replica, error = %refusal, "cannot read the replica from disk");
         if self.damage.doubt(partition, replica, Instant::now()) {
             self.found_damaged(partition, replica, refusal);
         }
     }
 
     fn found_damaged(&self, partition: PartitionId, replica: ReplicaId, damage: &Error) {
-        tracing::error!(%partition, %replica, error = %damage, "replica is damaged");
+        tracing::error!(%partition, %replica, error = %damage, "replica is corrupt");
         if let Err(error) = blocking_in_place(|| self.damage.note(partition, replica)) {
-            tracing::error!(%partition, %replica, %error, "the damage cannot be noted");
+            tracing::error!(%partition, %replica, %error, "cannot write the corruption marker");
         }
     }
 
@@ -226,7 +227,7 @@ impl Host {
             if running || !state.retired(partition, self.node, tag.replica) {
                 continue;
             }
-            tracing::info!(%partition, replica = %tag.replica, "deleting what a replica left behind");
+            tracing::info!(%partition, replica = %tag.replica, "deleting the data of a removed replica");
             // The state may belong to its successor, which then opens it; the log is its own.
             if state.hosted(partition, self.node).is_none() {
                 gone.push(tag);
@@ -287,9 +288,9 @@ impl Host {
             staging.settle(|| engine.flush())?;
             Ok::<_, Error>(holds)
         });
-        let holds = erased
-            .await
-            .map_err(|error| Error::internal("erasing was interrupted").because(error))??;
+        let holds = erased.await.map_err(|error| {
+            Error::internal("deleting the replica was interrupted").because(error)
+        })??;
         for tag in gone.into_iter().filter(|tag| holds.contains_key(&tag.group)) {
             self.storage.forget(tag).await?;
         }

@@ -1,4 +1,12 @@
-//! What people ask of the cluster, and are told about it.
+//! Administrative requests: status, rebalance plans, tuning, leadership transfer, and leaving or
+//! removing members.
+//!
+//! A leave or removal is refused if it would leave a group without a reachable quorum.
+//!
+//! - `status` and `ring_status` define the reports.
+//! - `availability` finds under-replicated and unavailable partitions.
+//! - `checks` implements the cluster-wide health checks.
+//! - `upgrade` reports and raises the feature level.
 
 pub(super) mod availability;
 pub(super) mod checks;
@@ -95,8 +103,8 @@ pub(super) async fn plan(core: &Core, question: message::Plan) -> Result<message
     let (map, members, copies) = (state.clone(), what_if.members.clone(), what_if.copies);
     let proposed =
         tokio::task::spawn_blocking(move || Proposal::with(&map, &members, copies)).await;
-    let proposal =
-        proposed.map_err(|error| Error::internal("the proposal was interrupted").because(error))?;
+    let proposal = proposed
+        .map_err(|error| Error::internal("rebalance planning was interrupted").because(error))?;
     let sizes = sizes(core).await;
     let name = |node: NodeId| what_if.names.get(&node).cloned().unwrap_or_else(|| node.to_string());
     let steps = proposal.steps.iter().filter(|step| !state.moves.contains_key(&step.partition));
@@ -138,9 +146,12 @@ impl WhatIf {
     fn of(state: &State, question: message::Plan) -> Result<WhatIf> {
         let mut members = state.weighted();
         if question.with.len() > NEWCOMERS {
-            return Err(Error::new(Kind::InvalidArgument, "too many newcomers to plan for")
-                .with("newcomers", question.with.len())
-                .with("limit", NEWCOMERS));
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "too many new nodes in the plan request",
+            )
+            .with("newcomers", question.with.len())
+            .with("limit", NEWCOMERS));
         }
         for leaver in &question.without {
             let leaver = NodeId(*leaver);
@@ -162,7 +173,10 @@ impl WhatIf {
             });
         }
         if members.is_empty() {
-            return Err(Error::new(Kind::InvalidArgument, "nobody would be left"));
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "the plan removes every node, so nobody would be left; keep at least one",
+            ));
         }
         let dead = state.members.values().filter(|member| member.dead && !member.leaving);
         let dead = dead.filter(|member| !question.without.contains(&member.node.0));
@@ -204,7 +218,7 @@ pub(super) async fn manage(
             let checked =
                 tokio::task::spawn_blocking(move || check_leave(&state, &voting, node, &alive));
             checked.await.map_err(|error| {
-                Error::internal("the question was interrupted").because(error)
+                Error::internal("the plan request was interrupted").because(error)
             })??;
             Change::Leave { node }
         }
@@ -232,7 +246,10 @@ pub(super) async fn manage(
             },
         },
         None => {
-            return Err(Error::new(Kind::Unsupported, "an action that is not known here"));
+            return Err(Error::new(
+                Kind::Unsupported,
+                "this version does not support the administrative action; upgrade the node",
+            ));
         }
     };
     core.decide(&change, timeout).await.map_err(|error| match &change {
@@ -298,7 +315,7 @@ fn check_leave(
         if !held {
             None
         } else if after.contains(&node) {
-            Some("no other node can take what it holds")
+            Some("no other node can take its replicas")
         } else if there * 2 <= after.len() || !decides(state, partition, alive) {
             Some("a partition would have no majority")
         } else {
@@ -310,7 +327,7 @@ fn check_leave(
         None => Ok(()),
         Some(reason) => Err(Error::new(
             Kind::InvalidArgument,
-            format!("the node cannot leave while others are down: {reason}; remove them first, or bring them back"),
+            format!("the node cannot leave while others are down: {reason}; remove or restart them first"),
         )
         .with("node", node)
         .with("down", down.join(","))),
@@ -324,9 +341,11 @@ fn check_leave(
 fn check_removal(core: &Core, node: NodeId) -> Result<()> {
     let (state, mut alive) = (core.state(), core.reachable());
     if alive.contains(&node) {
-        return Err(
-            Error::new(Kind::InvalidArgument, "the node is up: have it leave").with("node", node)
-        );
+        return Err(Error::new(
+            Kind::InvalidArgument,
+            "the node is up; use leave instead of remove",
+        )
+        .with("node", node));
     }
     alive.retain(|node| state.members.contains_key(node));
     check_partitions(&state, node, &alive)?;
@@ -367,7 +386,7 @@ fn check_partitions(state: &State, node: NodeId, alive: &BTreeSet<NodeId>) -> Re
             }
             let left = running(state, partition, &replicas, alive);
             let reason = match left {
-                0 => "it holds the only copy of a partition that can be reached",
+                0 => "it holds the only copy of a partition that is reachable",
                 left if left * 2 <= replicas.len() => {
                     "without it a partition has no majority of its replicas"
                 }

@@ -1,4 +1,4 @@
-//! What a node tells people about who holds what, and what is to move: shapes that travel as JSON.
+//! Reports on replica placement, moves and rebalance plans. Nodes send them as JSON.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -6,105 +6,106 @@ use serde::{Deserialize, Serialize};
 use crate::types::config::Tuning;
 use crate::types::{Error, Kind, Result};
 
-/// Who holds and leads how much, and what is on its way, as the answering node sees it.
+/// Replica placement and moves in progress, as the responding node sees them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RingStatus {
     /// The epoch of the placement.
     pub epoch: u64,
     /// Partitions of the cluster.
     pub partitions: u16,
-    /// The replication factor the cluster was founded with.
+    /// The replication factor set at bootstrap.
     pub replication_factor: u8,
     /// The members, by their ids.
     pub nodes: Vec<NodeLoad>,
-    /// The moves under way, by partition.
+    /// The moves in progress, ordered by partition.
     pub moves: Vec<MoveStatus>,
-    /// How eagerly replicas move.
+    /// The rebalancing settings.
     pub tuning: Tuning,
 }
 
-/// One member, and what it holds.
+/// One member and its load.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeLoad {
     /// The member's id.
     pub id: String,
-    /// What it is dialled at.
+    /// Its advertised address.
     pub address: String,
-    /// `up`; `leaving`; `down` while the answering node has no link to it; `dead` once its replicas are
-    /// being made anew on others.
+    /// `up`; `leaving`; `down` if the responding node has no connection to it; `dead` once its
+    /// replicas are being rebuilt on other nodes.
     pub state: String,
-    /// Its share against others.
+    /// Its relative share of the data.
     pub weight: f64,
     /// Its failure zone, if it has one.
     pub zone: Option<String>,
     /// Replicas placed on it.
     pub replicas: usize,
-    /// Partitions that it leads just now; for one that cannot be reached, that prefer it.
+    /// Partitions that it leads. For an unreachable member, those that prefer it as leader.
     pub leaders: usize,
-    /// About how many bytes of state it holds on disk; 0 if it cannot be reached.
+    /// Approximate bytes of state on its disk; 0 if it is unreachable.
     pub bytes: u64,
-    /// Replicas that it would hold if all was as it should be with the members there are.
+    /// Replicas that it would hold once the current members are balanced.
     pub target: usize,
 }
 
-/// A replica on its way.
+/// A replica move in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveStatus {
-    /// Of which partition.
+    /// The partition.
     pub partition: u16,
-    /// The node that gives one up; None if the partition gains one.
+    /// The source node; `None` if the move only adds a replica.
     pub from: Option<String>,
-    /// The node that gets one; None if the partition loses one.
+    /// The target node; `None` if the move only removes a replica.
     pub to: Option<String>,
-    /// About how many bytes the partition has; 0 if its leader is not known.
+    /// Approximate size of the partition in bytes; 0 if its leader is unknown.
     pub bytes: u64,
-    /// What of that has been sent as a snapshot. It may never be any, where the log is enough.
+    /// Snapshot bytes sent so far. Stays 0 if the target catches up from the log.
     pub sent: u64,
 }
 
-/// What is to move, and about how long that takes.
+/// A rebalance plan with its estimated duration.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The epoch of the placement it is made from.
+    /// The placement epoch that the plan is based on.
     pub epoch: u64,
-    /// The moves, in the order in which they would begin. Those under way are not among them.
+    /// The moves in starting order, excluding those in progress.
     pub moves: Vec<PlannedMove>,
-    /// What all of them would send.
+    /// Total bytes to transfer.
     pub bytes: u64,
-    /// About how many seconds that takes at the rate and with as many at once as the cluster is tuned to.
+    /// Estimated duration at the configured move rate and concurrency.
     pub seconds: f64,
-    /// What each node holds now and would hold then, the newcomers of a question included, by their ids.
+    /// Current and planned load of each node, including hypothetical ones, ordered by id.
     pub nodes: Vec<PlannedLoad>,
 }
 
-/// One move to come.
+/// A planned replica move.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedMove {
-    /// Of which partition.
+    /// The partition.
     pub partition: u16,
-    /// The node that gives a replica up; None if the partition gains one.
+    /// The source node; `None` if the move only adds a replica.
     pub from: Option<String>,
-    /// The node that gets one, `new-1` for the first newcomer; None if the partition loses one.
+    /// The target node (`new-1` for the first [`Newcomer`]); `None` if the move only removes a
+    /// replica.
     pub to: Option<String>,
-    /// About how many bytes it would get.
+    /// Approximate bytes to transfer.
     pub bytes: u64,
 }
 
-/// What one node holds, and would hold.
+/// A node's replica count before and after a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedLoad {
     /// The node, `new-1` for the first newcomer.
     pub id: String,
-    /// Replicas now, those on their way counted as there.
+    /// Current replicas, counting moves in progress as complete.
     pub now: usize,
-    /// Replicas then.
+    /// Replicas after the plan.
     pub then: usize,
 }
 
-/// A node that is not there yet, to ask what would move if it came.
+/// A hypothetical new node to include in a plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Newcomer {
-    /// Its share against others, 0.01 to 100. Default: 1.
+    /// Its relative share of the data, 0.01 to 100. Default: 1.
     pub weight: f64,
     /// Its failure zone. Default: none.
     pub zone: Option<String>,
@@ -122,7 +123,11 @@ impl Default for Newcomer {
 /// `Unsupported` if it does not parse: the other side is of another version.
 pub fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
     serde_json::from_slice(json).map_err(|error| {
-        Error::new(Kind::Unsupported, "what the node told does not parse").because(error)
+        Error::new(
+            Kind::Unsupported,
+            "cannot parse the node's report; check that the versions are compatible",
+        )
+        .because(error)
     })
 }
 
@@ -132,6 +137,5 @@ pub fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
 /// `Internal` if it cannot be encoded.
 pub(crate) fn json<T: Serialize>(told: &T) -> Result<bytes::Bytes> {
     let json = serde_json::to_vec(told);
-    json.map(Into::into)
-        .map_err(|error| Error::internal("a description cannot be encoded").because(error))
+    json.map(Into::into).map_err(|error| Error::internal("cannot encode the report").because(error))
 }

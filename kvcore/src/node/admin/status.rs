@@ -1,4 +1,4 @@
-//! What a node tells people about itself and its cluster.
+//! Builds a node's status report and member list from its local view.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ pub struct Status {
     pub node: String,
     /// The cluster's id.
     pub cluster: String,
-    /// What others are told to dial.
+    /// The node's advertised address.
     pub address: String,
     /// The library's version.
     pub version: String,
@@ -26,7 +26,7 @@ pub struct Status {
     pub epoch: u64,
     /// Partitions of the cluster.
     pub partitions: u16,
-    /// The replication factor the cluster was founded with.
+    /// The replication factor set at bootstrap.
     pub replication_factor: u8,
     /// Replicas this node holds.
     pub replicas: usize,
@@ -36,36 +36,36 @@ pub struct Status {
     pub leaderless: usize,
     /// Replicas of this node that it has not received yet, that do not run, or that have not applied all that is committed.
     pub lagging: usize,
-    /// Moves of replicas that are under way in the cluster.
+    /// Replica moves in progress in the cluster.
     pub moves: usize,
     /// Partitions with fewer replicas than the cluster could give them.
     pub under_replicated: usize,
     /// Whether data is on disk.
     pub durable: bool,
-    /// Replicas of this node that are damaged: they stay down until others have taken their place.
+    /// Corrupt replicas on this node. They stay stopped until they are replaced.
     #[serde(default)]
     pub damaged: usize,
-    /// Whether the node's disk is full: it takes no writes, and others lead.
+    /// Whether the node's disk is full. If so, it rejects writes and transfers leadership.
     #[serde(default)]
     pub full: bool,
-    /// Whether the node is on its way out.
+    /// Whether the node is leaving the cluster.
     #[serde(default)]
     pub leaving: bool,
     /// The node that leads the metadata group, as far as this one knows.
     #[serde(default)]
     pub metadata_leader: Option<String>,
-    /// Bytes of snapshots that the node has been sent since it started.
+    /// Snapshot bytes received since the node started.
     #[serde(default)]
     pub snapshot_bytes_received: u64,
-    /// Partitions led by this node whose members are just being changed: majorities of those of before and of
-    /// after are needed.
+    /// Partitions led by this node that are in joint consensus, which needs quorums of both the old
+    /// and the new voters.
     #[serde(default)]
     pub joint: usize,
-    /// Replicas that listen to the partitions led by this node, and do not vote yet.
+    /// Learners in the partitions led by this node.
     #[serde(default)]
     pub learners: usize,
-    /// The partitions of which this node can reach no majority of the replicas: nobody can read or write them
-    /// until enough are back.
+    /// Partitions for which this node cannot reach a quorum. They are unavailable until enough
+    /// replicas return.
     #[serde(default)]
     pub stuck: Vec<u16>,
 }
@@ -75,12 +75,12 @@ pub struct Status {
 pub struct MemberStatus {
     /// The member's id.
     pub id: String,
-    /// What it is dialled at.
+    /// Its advertised address.
     pub address: String,
-    /// `up` if the answering node has a live link to it (or is it), else `down`; `leaving` while it is on its
-    /// way out, and `dead` when others have taken over what it holds.
+    /// `up` if it is the responding node or connected to it, otherwise `down`; `leaving` while it
+    /// leaves; `dead` once its replicas are being rebuilt on other nodes.
     pub state: String,
-    /// Its share against others.
+    /// Its relative share of the data.
     pub weight: f64,
     /// Its failure zone, if it has one.
     pub zone: Option<String>,

@@ -1,5 +1,6 @@
-//! Makes leaders step down that no quorum answers. Otherwise a follower that still hears such a leader would refuse
-//! to vote for another. This also ends a leadership transfer that does not complete, since it stops the heartbeats.
+//! CheckQuorum: a leader steps down when no quorum responds. Otherwise a follower that still hears
+//! from it would refuse to vote for another. This also ends a stalled leadership transfer, since a
+//! transfer stops the heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

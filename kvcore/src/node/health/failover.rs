@@ -1,9 +1,9 @@
-//! Who leads next when a node is gone.
+//! Fast failover: starts elections for the groups that a lost node led.
 //!
-//! A lost node is noticed once, by its link, and not by each of its groups. For each group that it
-//! led, the first of the other replicas asks to be elected as soon as the dead leader's lease has run
-//! out. Since only one asks, no votes are split; the groups' own timers stay as the second line. A node
-//! that lost only its own link asks in vain: the others still hear from the leader and refuse the
+//! The failure is detected once, on the node's link, instead of by each group. In each group the
+//! first reachable successor campaigns as soon as the old leader's lease expires. A single
+//! candidate avoids split votes; Raft's election timers remain as the fallback. A node that lost
+//! only its own link cannot disrupt the group: the others still hear from the leader and reject its
 //! pre-vote (Ongaro's thesis, section 9.6).
 
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
             asked.insert(id, Instant::now());
             if let Err(error) = group.campaign().await {
-                tracing::debug!(group = %id, %error, "the replica cannot ask to be elected");
+                tracing::debug!(group = %id, %error, "cannot start an election");
             }
         }
         tokio::time::sleep(PERIOD).await;

@@ -1,8 +1,8 @@
-//! Who can be reached: a link to every other member, kept up.
+//! Keeps a link to every other member, to track which are reachable.
 //!
-//! A link says more than that its two ends are alive: over it a node that came back tells its
-//! address, whichever that is now, and each says how it is: whether its disk is full, so that it is not
-//! given more to lead, or that the other one is a member no longer.
+//! Over these links a restarted node announces its current address. Members also report a full
+//! disk, so that they are not given more partitions to lead, and tell a removed node of its
+//! removal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         if moved {
             let change = Change::Readdress { node: core.node, address: core.address.clone() };
             if let Err(error) = core.decide(&change, DECIDE).await {
-                tracing::debug!(%error, "the new address is not decided yet");
+                tracing::debug!(%error, "the address change is not committed yet");
             }
         }
         // The map is watched only for being newer; a closed watch ends with the node.

@@ -1,4 +1,10 @@
 //! Failure detection and failover.
+//!
+//! - `liveness` tracks which members are reachable.
+//! - `report` builds this node's health report.
+//! - `failover` starts elections when a leader's node is lost.
+//! - `check_quorum` makes a leader without a quorum step down.
+//! - `disk_monitor` checks free space and the data directory.
 
 pub(super) mod check_quorum;
 pub(super) mod disk_monitor;

@@ -1,4 +1,4 @@
-//! How a node is: what it tells the others in its answers to their pings.
+//! The health report that a node returns in response to a ping.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,7 +89,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         match measured {
             Ok(Ok(sizes)) => *core.sizes.lock() = sizes,
             // The state is being opened anew, perhaps.
-            Ok(Err(error)) => tracing::debug!(%error, "the replicas are not measured"),
+            Ok(Err(error)) => tracing::debug!(%error, "cannot measure replica sizes"),
             // Only the end of the node ends it.
             Err(_) => return,
         }

@@ -1,8 +1,8 @@
-//! How a node comes to its place in a cluster: it has one, it is let into one, or it founds one.
+//! Joins an existing cluster or bootstraps a new one.
 //!
-//! A node that was given addresses to join never founds a cluster by itself: two halves of one
-//! intended cluster would each accept writes. Only `bootstrap` or `bootstrap_expect` lets it, and only if
-//! none of the addresses belongs to a cluster.
+//! A node with addresses to join never bootstraps by default, because two halves of one intended
+//! cluster would each accept writes. It does so only with `bootstrap` or `bootstrap_expect`, and
+//! only if none of the addresses belongs to a cluster.
 //!
 //! Nodes that may bootstrap exclude each other with one flag each. A node sets its flag, then probes all addresses, and
 //! creates the cluster only if it sees no other flag. Of two such nodes, the one that probes later sees the other's flag.
@@ -95,7 +95,7 @@ impl Seeker<'_> {
                 return Err(obstacle);
             }
             if Instant::now() + PAUSE >= deadline {
-                return Err(Error::new(Kind::Unavailable, "nobody to join answered in time")
+                return Err(Error::new(Kind::Unavailable, "timed out joining a cluster; check the join addresses and that those nodes are running")
                     .with("join", config.join.join(","))
                     .with("start_timeout_ms", config.start_timeout.as_millis())
                     .because(obstacle));
@@ -123,13 +123,13 @@ impl Seeker<'_> {
                 Ok(Probed { cluster: Some(theirs), .. }) if theirs != ours => {
                     return Err(Error::new(
                         Kind::WrongCluster,
-                        "the data directory belongs to another cluster than the address to join",
+                        "the data directory belongs to another cluster than the join address; check data_dir and join",
                     )
                     .with("address", address)
                     .with("theirs", theirs)
                     .with("ours", ours));
                 }
-                Err(error) => tracing::debug!(%error, address, "address to join does not answer"),
+                Err(error) => tracing::debug!(%error, address, "join address is unreachable"),
                 Ok(probed) => self.pool.set_address(probed.node, &probed.address),
             }
         }
@@ -183,14 +183,17 @@ impl Seeker<'_> {
             .with("address", one)
             .with("other", other));
         }
-        let mut last = Error::new(Kind::Unavailable, "there is nobody to join");
+        let mut last = Error::new(Kind::Unavailable, "no join address belongs to a cluster");
         for (address, _) in members {
             match self.ask(address).await {
                 Ok(place) => return Ok(place),
                 Err(error) if lasting(error.kind()) => {
-                    return Err(Error::new(error.kind(), "the cluster does not let this node in")
-                        .with("address", address)
-                        .because(error));
+                    return Err(Error::new(
+                        error.kind(),
+                        "the cluster rejected this node's join request",
+                    )
+                    .with("address", address)
+                    .because(error));
                 }
                 Err(error) => last = error,
             }
@@ -203,7 +206,10 @@ impl Seeker<'_> {
         let peer = self.pool.address_peer(address);
         let caller = peer.connect(DIAL).await?;
         if caller.cluster.is_none() {
-            return Err(Error::new(Kind::Unavailable, "the node there belongs to no cluster yet"));
+            return Err(Error::new(
+                Kind::Unavailable,
+                "the node at the join address has not joined a cluster yet",
+            ));
         }
         let join = message::Join {
             node: self.node.0,
@@ -217,7 +223,7 @@ impl Seeker<'_> {
             supported_level: level::SUPPORTED.into(),
         };
         let reply::Body::Joined(joined) = peer.call(request::Body::Join(join), JOIN).await? else {
-            return Err(Error::internal("joining was answered with something else"));
+            return Err(Error::internal("unexpected reply type for a join request"));
         };
         for member in &joined.members {
             self.pool.set_address(NodeId(member.node), &member.address);

@@ -1,4 +1,10 @@
 //! Start-up, bootstrap, readiness and shutdown.
+//!
+//! - `start` starts and stops the node and its tasks.
+//! - `bootstrap` joins or creates a cluster.
+//! - `readiness` decides when the node has started and when it is ready.
+//! - `incarnation` handles rolled-back data directories and duplicate node ids.
+//! - `removal` stops serving after removal from the cluster or a fatal failure.
 
 pub(super) mod bootstrap;
 pub(super) mod incarnation;

@@ -162,7 +162,7 @@ pub(crate) async fn started(
             }
         }
         if Instant::now() >= deadline {
-            return Err(Error::new(Kind::Unavailable, "the node did not come up in time")
+            return Err(Error::new(Kind::Unavailable, "timed out starting the node; check that a quorum of members is running and reachable")
                 .with("member", member)
                 .with("cluster", place.cluster)
                 .with("start_timeout_ms", core.config.start_timeout.as_millis()));

@@ -1,5 +1,4 @@
-//! The end of a node's part in its cluster, once it is a member no longer, or what it has on disk is damaged as a
-//! whole.
+//! Stops serving when the node is removed from the cluster or its storage fails permanently.
 
 use std::sync::Arc;
 
@@ -27,14 +26,13 @@ pub(crate) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
             _ = told.changed() => {}
         }
     };
-    handlers.close();
+    handlers.depart(departure.clone());
     match departure {
         Departure::Removed => {
             tracing::info!(node = %core.node, "the node is no longer a member of the cluster");
         }
         Departure::Damaged(what) => {
-            handlers.set_failure(&what);
-            tracing::error!(node = %core.node, %what, "the node cannot go on with what is on its disk");
+            tracing::error!(node = %core.node, %what, "the node stopped serving because its stored data is unusable");
             // As long as there are links the others take it for alive.
             core.pool.close().await;
         }
@@ -48,7 +46,7 @@ pub(crate) fn refusal(core: &Core) -> Error {
     }
     let error = Error::new(
         Kind::InvalidArgument,
-        "the node was removed from the cluster; with an empty data directory it is a new one",
+        "the node was removed from the cluster; start it with an empty data directory to join as a new node",
     );
     match core.storage.directory() {
         Some(dir) => error.with("data_dir", dir.display()),

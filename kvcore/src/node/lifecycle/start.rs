@@ -1,4 +1,7 @@
-//! The life of a node, from its first file to its last.
+//! Starts and stops a node: its data directory, listener, storage and background tasks.
+//!
+//! Storage opens before the node joins, so a node that cannot store data never becomes a member.
+//! The node id is saved before the join request, so a retry after a lost response uses the same id.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -215,7 +218,7 @@ impl Ground {
         let identity = identity.unwrap_or_else(|| Identity::new(&seam));
         let listen = config.listen_address()?;
         let unusable = |error: std::io::Error| {
-            Error::new(Kind::InvalidArgument, "the address cannot be listened on")
+            Error::new(Kind::InvalidArgument, "cannot listen on the address")
                 .with("listen", &config.listen)
                 .because(error)
         };
@@ -360,8 +363,7 @@ impl Ground {
             {
                 Err(Error::new(
                     Kind::InvalidArgument,
-                    "the data directory was used to join a cluster; give it addresses to join, or \
-                     remove it to found one",
+                    "the data directory was used to join a cluster; give it addresses to join, or delete it to bootstrap a new cluster",
                 )
                 .with("data_dir", directory.path().display()))
             }
@@ -373,7 +375,7 @@ impl Ground {
         if !self.known && !storage.is_empty()? {
             return Err(Error::new(
                 Kind::Corruption,
-                "the data directory has lost its identity; remove all of it to join as a new node",
+                "the data directory has lost its identity file; delete the directory to join as a new node",
             ));
         }
         // The id goes to disk before it is told to anybody: a join whose answer is lost is asked for
@@ -416,7 +418,7 @@ impl Ground {
         let metadata = match self.metadata(place, &storage).await {
             // What was opened failed at once, as when merging comes upon a damaged file.
             Err(error) if storage.failure().is_some() => {
-                tracing::error!(%error, "the disk failed: opening what is on it anew");
+                tracing::error!(%error, "disk failure; reopening storage");
                 mend(&storage, &damage).await?;
                 self.metadata(place, &storage).await?
             }
@@ -455,12 +457,14 @@ async fn mend(storage: &Arc<Storage>, damage: &Arc<Damage>) -> Result<()> {
     let mended = tokio::task::spawn_blocking(move || {
         storage.reopen(|group, replica, error| damage.salvaged(group, replica, error))
     });
-    mended.await.map_err(|error| Error::internal("opening was interrupted").because(error))?
+    mended
+        .await
+        .map_err(|error| Error::internal("opening storage was interrupted").because(error))?
 }
 
 async fn close(storage: Arc<Storage>) -> Result<()> {
     let closed = tokio::task::spawn_blocking(move || storage.close()).await;
-    closed.map_err(|error| Error::internal("closing was interrupted").because(error))?
+    closed.map_err(|error| Error::internal("closing storage was interrupted").because(error))?
 }
 
 /// Waits until requests and replicas that are ending have let go of the state, and closes it.
@@ -470,14 +474,16 @@ async fn release(storage: Arc<Storage>) -> Result<()> {
     let deadline = Instant::now() + RELEASE;
     while Arc::strong_count(&engine) > 1 {
         if Instant::now() >= deadline {
-            return Err(Error::internal("the state is still in use")
-                .with("holders", Arc::strong_count(&engine) - 1)
-                .with("waited_ms", RELEASE.as_millis()));
+            return Err(Error::internal(
+                "cannot close the storage engine because it is still in use",
+            )
+            .with("holders", Arc::strong_count(&engine) - 1)
+            .with("waited_ms", RELEASE.as_millis()));
         }
         tokio::time::sleep(LOOK).await;
     }
     let dropped = tokio::task::spawn_blocking(move || drop(engine)).await;
-    dropped.map_err(|error| Error::internal("closing was interrupted").because(error))
+    dropped.map_err(|error| Error::internal("closing storage was interrupted").because(error))
 }
 
 /// Closes what was opened for a node that does not come to be; the reason for that stays the error.

@@ -1,4 +1,4 @@
-//! Who may get how much more at once.
+//! Per-node limits on incoming replicas: concurrent moves and free disk space.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,10 +1,10 @@
-//! Carries out the moves of the partitions that are led here, and hands leadership to where the map
-//! prefers it, or away from a node whose disk is full.
+//! Executes the moves of the partitions that this node leads. Also transfers leadership to the
+//! preferred leader, or away from a node with a full disk.
 //!
-//! A move never makes a group smaller than it was: the new replica listens until it has nearly all of
-//! the log, then one joint change lets it in and the old one out. A leader that is to go hands over
-//! first. What has been done is read from the group itself each time, so a move that was broken off
-//! anywhere is simply gone on with, by whoever leads the partition then.
+//! Replacing a replica never shrinks the group: the new one is a learner until it has nearly caught
+//! up, then one joint consensus change promotes it and removes the old one. A leader that is to be
+//! removed transfers leadership first. Progress is always read from the group itself, so any later
+//! leader can resume an interrupted move.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,8 +102,8 @@ async fn carry_out(core: Arc<Core>, replica: Arc<Replica>, step: Move) -> Partit
     let done = tokio::time::timeout(PATIENCE, advance(&core, &replica, step)).await;
     match done {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%partition, %error, "move waits"),
-        Err(_) => tracing::info!(%partition, "move takes long"),
+        Ok(Err(error)) => tracing::debug!(%partition, %error, "move is blocked; will retry"),
+        Err(_) => tracing::info!(%partition, "move is still in progress"),
     }
     partition
 }
@@ -197,13 +197,16 @@ fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()>
         return Ok(());
     }
     if let Some(silent) = voting.difference(&now.voters).find(|id| !group.follows_closely(**id)) {
-        return Err(Error::new(Kind::Unavailable, "the replica that comes does not answer")
+        return Err(Error::new(Kind::Unavailable, "the move's target replica is not responding")
             .with("partition", partition)
             .with("replica", silent));
     }
     if !group.has_majority(voting) {
-        return Err(Error::new(Kind::Unavailable, "too few of the replicas that stay answer")
-            .with("partition", partition));
+        return Err(Error::new(
+            Kind::Unavailable,
+            "too few of the remaining replicas are responding",
+        )
+        .with("partition", partition));
     }
     Ok(())
 }
@@ -318,7 +321,7 @@ async fn hand_away(
         let Some(heir) = heirs.get(&partition) else { continue };
         resting.insert(partition, Instant::now());
         if let Err(error) = replica.group().hand_over(*heir).await {
-            tracing::debug!(%partition, %error, "leadership was not handed over");
+            tracing::debug!(%partition, %error, "leadership transfer failed");
         }
     }
 }
@@ -332,7 +335,7 @@ async fn hand_away_map(core: &Core, asked: &mut Option<Instant>) {
     let Some(heir) = heir_of_map(core).await else { return };
     *asked = Some(Instant::now());
     if let Err(error) = group.hand_over(heir).await {
-        tracing::debug!(%error, "leadership of metadata was not handed over");
+        tracing::debug!(%error, "metadata leadership transfer failed");
     }
 }
 
@@ -374,7 +377,7 @@ async fn hand_over_preferred(
             continue;
         }
         if let Err(error) = replica.group().hand_over(heir.id).await {
-            tracing::debug!(%partition, %error, "leadership was not handed over");
+            tracing::debug!(%partition, %error, "leadership transfer failed");
         }
     }
 }
@@ -395,7 +398,7 @@ pub(crate) async fn hand_over_all(core: &Core) {
         map |= of_map.is_some();
         for (group, heir) in handed.chain(of_map.map(|heir| (metadata.clone(), heir))) {
             if let Err(error) = group.hand_over(heir).await {
-                tracing::debug!(%error, "leadership was not handed over");
+                tracing::debug!(%error, "leadership transfer failed");
             }
         }
         // Nobody else sees to it that the map is led again before this node is missed.

@@ -1,5 +1,5 @@
-//! Who votes on metadata: up to five of the members. Every other one listens, so that it has the map, and can
-//! take the place of a voter that dies or leaves.
+//! Chooses up to five members as voters of the metadata group. All others are learners, so they
+//! have the cluster metadata and can replace a voter that dies or leaves.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,10 @@
 //! Moves of replicas between nodes.
+//!
+//! - `plan` computes the target placement and the steps to it.
+//! - `scheduler` starts moves on the metadata leader, within the limits of `capacity`.
+//! - `executor` runs each move on its partition's leader.
+//! - `catch_up` abandons moves whose target does not catch up.
+//! - `metadata_voters` chooses the voters of the metadata group.
 
 pub(super) mod capacity;
 pub(super) mod catch_up;

@@ -1,4 +1,5 @@
-//! What the ring makes of a map: the placement to strive for, and the steps to it.
+//! Computes a rebalance plan from the cluster metadata: the target placement and the steps to reach
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -85,7 +86,7 @@ fn count(held: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
 /// [`Proposal::of`] on a thread of its own: with many nodes and partitions it takes a while.
 pub(crate) async fn propose(state: Arc<State>) -> Result<Proposal> {
     let proposed = tokio::task::spawn_blocking(move || Proposal::of(&state)).await;
-    proposed.map_err(|error| Error::internal("the proposal was interrupted").because(error))
+    proposed.map_err(|error| Error::internal("rebalance planning was interrupted").because(error))
 }
 
 /// Whether a majority of a partition's replicas can be reached: without one its group decides nothing, and

@@ -1,9 +1,9 @@
-//! Where the metadata group is led: what should be, and the next few steps towards it.
+//! Schedules rebalancing. Active only on the metadata leader.
 //!
-//! The ring proposes a target from the members and the placement in force; the difference becomes
-//! moves, a bounded few at a time; each is decided here and carried out where its partition is led.
-//! The metadata group's own membership is kept in step with the members as well, members that have been
-//! silent for too long are taken for dead, and those that leave are removed once they hold nothing.
+//! The difference between the current and the target placement becomes moves, a bounded number at a
+//! time. Each is committed here and executed by its partition's leader. The scheduler also updates
+//! the metadata group's membership, marks members dead after the dead-node timeout, and removes
+//! leaving members once they hold no replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -76,19 +76,19 @@ impl Rebalancer {
         );
         note(&mut self.full, members().filter(|node| rooms.get(node) == Some(&FULL)).collect());
         if let Err(error) = metadata_voters::tend(core).await {
-            tracing::debug!(%error, "metadata membership waits");
+            tracing::debug!(%error, "cannot update the metadata group's membership; will retry");
         }
         if let Err(error) = self.mark(core).await {
-            tracing::debug!(%error, "a member cannot be marked");
+            tracing::debug!(%error, "cannot mark a member as dead or alive");
         }
         if let Err(error) = self.abort_hopeless(core).await {
-            tracing::debug!(%error, "a move cannot be given up");
+            tracing::debug!(%error, "cannot abort a move");
         }
         if let Err(error) = remove_drained(core).await {
-            tracing::debug!(%error, "a member that has left cannot be removed");
+            tracing::debug!(%error, "cannot remove a drained member");
         }
         if let Err(error) = self.balance(core).await {
-            tracing::debug!(%error, "rebalancing waits");
+            tracing::debug!(%error, "cannot schedule moves; will retry");
         }
     }
 
@@ -98,7 +98,7 @@ impl Rebalancer {
         for member in state.members.values() {
             if member.dead && serving.contains(&member.node) {
                 core.decide(&Change::Mark { node: member.node, dead: false }, DECIDE).await?;
-                tracing::info!(node = %member.node, "a node that counted as dead is back");
+                tracing::info!(node = %member.node, "a node marked dead is reachable again");
             }
         }
         let timeout = state.tuning.dead_node_timeout();
@@ -110,13 +110,13 @@ impl Rebalancer {
             tracing::warn!(
                 silent = silent.len(),
                 members = state.members.len(),
-                "too many nodes went silent at once: nothing is rebuilt until max_dead_fraction says so",
+                "too many nodes are unreachable at once, so their replicas are not rebuilt; check the network or raise max_dead_fraction",
             );
         }
         self.spared = spared;
         for node in dying {
             core.decide(&Change::Mark { node, dead: true }, DECIDE).await?;
-            tracing::warn!(%node, "the node counts as dead: others take over what it holds");
+            tracing::warn!(%node, "node marked dead; rebuilding its replicas on other nodes");
         }
         Ok(())
     }
@@ -142,7 +142,7 @@ impl Rebalancer {
             if hopeless || stuck {
                 self.targets.remove(&partition);
                 core.decide(&Change::AbortMove { partition, step }, DECIDE).await?;
-                tracing::warn!(%partition, ?step, "gave up a move: the nodes for it are gone or full");
+                tracing::warn!(%partition, ?step, "aborted a move because its nodes are unreachable or out of disk space");
             }
         }
         Ok(())

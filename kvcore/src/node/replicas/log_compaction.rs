@@ -1,13 +1,17 @@
-//! Keeps the logs of all replicas within the node's budget.
+//! Log compaction: keeps the Raft logs of all replicas within the node's budget.
 //!
-//! A log may forget what its replica's state has on disk. That happens by itself, as the engine writes
-//! out its tables; if it does not happen for up to half of the budget, the engine is told to, for a new start has to read
-//! all that again. The longest logs are trimmed first, each down to its share. Most of the budget is for replicas that are
-//! behind: beyond an eighth of it only what some replica still lacks is kept. One that follows more slowly than its log
-//! grows is waited for until the budget is exceeded by a quarter; then it gets a snapshot. When the disk is full, next to
-//! nothing is kept. Entries that the disk does not give back are forgotten as soon as the state has them, since no segment
-//! behind them can be freed; and so are those that no replica is sent any more, since who lacks them gets no snapshot
-//! before.
+//! An entry may be purged only once the replica's state on disk includes it. The engine normally
+//! flushes by itself; a flush is forced by the time unflushed entries reach half of the budget,
+//! because a restart must replay them.
+//!
+//! - The longest logs are compacted first, each down to its share.
+//! - Beyond an eighth of the budget, only entries that a lagging replica needs are kept.
+//! - Entries for a follower that is slower than the log grows are kept until the budget is exceeded
+//!   by a quarter. It then gets a snapshot.
+//! - On a full disk almost nothing is kept.
+//! - Unreadable entries are purged as soon as the state includes them, because they keep later
+//!   segments from being freed. So are entries that are no longer replicated, because a follower
+//!   that lacks them gets no snapshot until then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +84,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             match tokio::task::spawn_blocking(move || engine.flush()).await {
                 Ok(Ok(())) => written = held,
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "the state cannot be written out, so logs are not trimmed");
+                    tracing::warn!(%error, "cannot flush the state, so logs are not compacted");
                 }
                 // Only the end of the node ends it.
                 Err(_) => return,
@@ -129,7 +133,7 @@ async fn shorten(core: &Core, group: &Group, keep: u64, what: What) {
         What::Any => group.trim(keep).await,
     };
     if let Err(error) = trimmed {
-        tracing::debug!(group = %group.tag().group, %error, "a log cannot be trimmed");
+        tracing::debug!(group = %group.tag().group, %error, "log compaction failed");
     }
     if group.damage().is_some() {
         core.host.raise_alarm();

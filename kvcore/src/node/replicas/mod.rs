@@ -1,4 +1,9 @@
 //! Background tasks for the replicas on this node.
+//!
+//! - `reconciler` matches the running replicas to the cluster metadata and recovers from disk
+//!   failures.
+//! - `log_compaction` keeps the logs within their budget.
+//! - `quiescence` suspends heartbeats and timers in idle groups.
 
 pub(super) mod log_compaction;
 pub(super) mod quiescence;

@@ -1,10 +1,9 @@
-//! Lets those groups be quiet in which nothing happens.
+//! Makes idle groups quiescent, so that they need no heartbeats or timers of their own.
 //!
-//! Their leaders need not say so, nor need anybody's clock tick for them: the node does it for all groups that it leads
-//! at once. Twice in the time for which followers keep their votes it asks the nodes of the others whether they agree
-//! that there is nothing to do. While all do, the group is quiet; what that means for it, and how it ends, stands in
-//! `raft::quiescence`. Whatever goes wrong (a node that does not answer, one that lacks something, one that
-//! does not know the question) has the leader go on as before.
+//! Twice per period in which followers withhold their votes, the node asks its peers to confirm,
+//! for all groups that it leads at once, that they are idle. A group stays quiescent while all
+//! confirm; see `raft::replication::quiescence`. If a peer does not respond, is behind, or does not
+//! support the request, the leader resumes normal operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,10 +1,10 @@
-//! Keeps the replicas here those of the map, and gets them going again after a failure of the disk.
+//! Reconciles the running replicas with the cluster metadata, and restarts them after a disk
+//! failure.
 //!
-//! A log or an engine that failed takes nothing more until it is opened anew: only that tells what is
-//! really on disk. So all replicas are stopped, what has failed is opened, and they begin again from what
-//! was found, in this same process. A replica that finds its own part damaged is another matter: it stays
-//! stopped, and the metadata group is asked to put another one in its place. If the log as a whole is damaged, or
-//! the map, the node is at its end: a new start would refuse as well.
+//! A failed log or engine accepts no writes until it is reopened, because only recovery shows what
+//! is on disk. All replicas are stopped, the failed component is reopened, and they restart in the
+//! same process. A corrupt replica stays stopped, and the metadata group is asked to replace it.
+//! Corruption of the whole log or of the cluster metadata stops the node; a restart would fail too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let state = watch.borrow_and_update().clone();
         let mut trouble = None;
         if let Some(failure) = core.storage.failure() {
-            troubles.tell(&failure, "the disk failed: opening what is on it anew");
+            troubles.tell(&failure, "disk failure; reopening storage");
             trouble = reopen(&core).await.err();
             if let Some(damage) = trouble.take_if(|error| error.kind() == Kind::Corruption) {
                 // It would be found again and again.
@@ -78,7 +78,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         replace_damaged(&core).await;
         match trouble {
             Some(error) => {
-                troubles.tell(&error, "not all of this node can run");
+                troubles.tell(&error, "cannot start all replicas on this node; will retry");
                 tokio::time::sleep(PAUSE).await;
             }
             None => troubles.over(),
@@ -117,7 +117,7 @@ impl Troubles {
 
     fn over(&mut self) {
         if self.last.take().is_some() {
-            tracing::info!("all of this node runs again");
+            tracing::info!("all replicas on this node are running again");
         }
     }
 }
@@ -131,7 +131,9 @@ async fn reopen(core: &Arc<Core>) -> Result<()> {
         let damaged = inner.host.damage();
         inner.storage.reopen(|group, replica, error| damaged.salvaged(group, replica, error))
     });
-    reopened.await.map_err(|error| Error::internal("opening was interrupted").because(error))?
+    reopened
+        .await
+        .map_err(|error| Error::internal("opening storage was interrupted").because(error))?
 }
 
 async fn revive_metadata(core: &Core) -> Result<()> {
@@ -152,11 +154,11 @@ async fn replace_damaged(core: &Core) {
         .filter(|(partition, replica)| state.hosted(**partition, core.node) == Some(**replica));
     let asked = here.map(async |(&partition, &replica)| {
         match core.decide(&Change::Replace { partition, replica }, DECIDE).await {
-            Ok(_) => tracing::info!(%partition, %replica, "the damaged replica is to be replaced"),
+            Ok(_) => tracing::info!(%partition, %replica, "requested a replacement for the corrupt replica"),
             Err(error) if error.kind() == Kind::InvalidArgument => {
-                tracing::error!(%partition, %replica, %error, "the damaged replica stays down");
+                tracing::error!(%partition, %replica, %error, "the corrupt replica cannot be replaced and stays down");
             }
-            Err(error) => tracing::debug!(%partition, %replica, %error, "no replacement yet"),
+            Err(error) => tracing::debug!(%partition, %replica, %error, "cannot replace the corrupt replica yet"),
         }
     });
     // At once: a metadata group that does not answer keeps them waiting all the same.

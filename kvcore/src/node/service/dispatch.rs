@@ -1,4 +1,5 @@
-//! Whatever arrives over the links, and from the client in this process.
+//! Dispatches requests from links and from the in-process client. Raft messages are refused from
+//! clients, removed nodes and other clusters.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +13,7 @@ use super::kv;
 use crate::metadata::{Change, NewMember};
 use crate::node::admin;
 use crate::node::admin::{checks, upgrade};
-use crate::node::context::Core;
+use crate::node::context::{Core, Departure};
 use crate::node::health::report;
 use crate::node::replicas::quiescence;
 use crate::placement::Assignment;
@@ -30,8 +31,8 @@ pub(crate) struct Handlers {
     core: RwLock<Option<Arc<Core>>>,
     in_flight: Budget,
     serves: watch::Sender<bool>,
-    /// Why the node stopped by itself, for its callers.
-    failure: OnceLock<String>,
+    /// Set when the node stops serving: why it stopped by itself, or `None` if it was closed.
+    stopped: OnceLock<Option<Departure>>,
 }
 
 impl Handlers {
@@ -42,7 +43,7 @@ impl Handlers {
             core: RwLock::default(),
             in_flight: Budget::new(inflight_bytes),
             serves,
-            failure: OnceLock::new(),
+            stopped: OnceLock::new(),
         }
     }
 
@@ -60,13 +61,30 @@ impl Handlers {
 
     /// From now on nothing is answered.
     pub(crate) fn close(&self) {
+        self.stopped.get_or_init(|| None);
         *self.core.write() = None;
         self.serves.send_replace(false);
     }
 
-    /// Adds the cause of a failure to later refusals.
-    pub(crate) fn set_failure(&self, cause: &str) {
-        self.failure.get_or_init(|| cause.to_owned());
+    /// Closes the handlers, and gives `departure` as the cause in later refusals.
+    pub(crate) fn depart(&self, departure: Departure) {
+        self.stopped.get_or_init(|| Some(departure));
+        self.close();
+    }
+
+    fn not_serving(&self) -> Error {
+        let error =
+            |cause| Error::new(Kind::Unavailable, format!("the node is not serving: {cause}"));
+        match self.stopped.get() {
+            None => error("it is still starting; retry later"),
+            Some(None) => error("it was stopped; restart it or use another node"),
+            Some(Some(Departure::Removed)) => {
+                error("it was removed from the cluster; use another node")
+            }
+            Some(Some(Departure::Damaged(cause))) => {
+                error("it has failed").because(Error::new(Kind::Corruption, cause.clone()))
+            }
+        }
     }
 
     /// Whether the node is ready, now and as it changes.
@@ -145,11 +163,7 @@ impl Handlers {
 impl Handler for Handlers {
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
         let Some(core) = self.core.read().clone() else {
-            let mut error = Error::new(Kind::Unavailable, "the node is not serving");
-            if let Some(cause) = self.failure.get() {
-                error = error.because(Error::new(Kind::Corruption, cause.clone()));
-            }
-            return Box::pin(std::future::ready(Err(error)));
+            return Box::pin(std::future::ready(Err(self.not_serving())));
         };
         self.dispatch(core, caller, request, timeout)
             .unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
@@ -213,7 +227,10 @@ fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller)
     let here = caller.cluster.is_none_or(|theirs| theirs == cluster);
     match caller.node {
         Some(node) if here && !removed.contains(&node) => Ok(()),
-        _ => Err(Error::new(Kind::PermissionDenied, "only members of the cluster may ask that")),
+        _ => Err(Error::new(
+            Kind::PermissionDenied,
+            "only members of the cluster may send this request",
+        )),
     }
 }
 
@@ -226,7 +243,7 @@ fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
         request::Body::SnapshotInstall(install) => (install.group, install.to),
         request::Body::HandOver(hand_over) => (hand_over.group, hand_over.to),
         request::Body::ReadIndex(ask) => (ask.group, ask.to),
-        _ => return Err(Error::internal("not a message between replicas")),
+        _ => return Err(Error::internal("the request is not a Raft message")),
     };
     let absent = || {
         Error::new(Kind::Unavailable, "the replica is not on this node")
@@ -312,10 +329,10 @@ fn members(core: &Core) -> Vec<message::Member> {
 async fn admit(core: &Core, join: message::Join, timeout: Duration) -> Result<message::Joined> {
     let state = core.state();
     if !state.founded() {
-        return Err(Error::new(Kind::Unavailable, "the cluster is not founded yet"));
+        return Err(Error::new(Kind::Unavailable, "the cluster is not bootstrapped yet"));
     }
     let node = convert::node_id(join.node)
-        .ok_or_else(|| Error::new(Kind::InvalidArgument, "a member needs an id"))?;
+        .ok_or_else(|| Error::new(Kind::InvalidArgument, "the join request has no node id"))?;
     check_address(&join.address)?;
     if join.supported_level < state.level.into() {
         return Err(Error::new(
@@ -349,7 +366,7 @@ async fn admit(core: &Core, join: message::Join, timeout: Duration) -> Result<me
     };
     let decision = core.decide(&change, timeout).await?;
     let crate::metadata::Decision::Joined { metadata } = decision else {
-        return Err(Error::internal("joining was answered with something else"));
+        return Err(Error::internal("unexpected reply type for a join request"));
     };
     tracing::info!(%node, address = join.address, "a node joined");
     let config = &state.config;

@@ -1,4 +1,4 @@
-//! Plain calls, for programs in any language: answered by a client in this process, as any other is.
+//! The gRPC gateway: serves public RPCs through an ordinary in-process client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +57,8 @@ impl Front {
     fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
         let query = query(request, call.left())?;
         let place = Arc::clone(&self.scans).try_acquire_owned().map_err(|_| {
-            Error::new(Kind::Overloaded, "too many scans are open").with("limit", SCANS)
+            Error::new(Kind::Overloaded, "too many scans are open; close some or retry later")
+                .with("limit", SCANS)
         })?;
         let (client, meter) = self.metered(call, usize::MAX);
         let asked = query.freshness.consistency;
@@ -113,9 +114,9 @@ fn hand<T: Send + 'static>(
         let all = all(pages, sender.clone(), patience);
         let ended = match deadline {
             None => all.await,
-            Some(deadline) => tokio::time::timeout_at(deadline, all).await.unwrap_or_else(|_| {
-                Err(Error::new(Kind::Timeout, "the scan did not come to its end in time"))
-            }),
+            Some(deadline) => tokio::time::timeout_at(deadline, all)
+                .await
+                .unwrap_or_else(|_| Err(Error::new(Kind::Timeout, "the scan timed out"))),
         };
         if let Err(error) = ended {
             // A reader who has gone needs no reason.
@@ -140,8 +141,11 @@ async fn all<T>(
             Ok(Ok(())) => {}
             Ok(Err(_)) => break,
             Err(_) => {
-                return Err(Error::new(Kind::Timeout, "the reader has taken nothing for too long")
-                    .with("waited_ms", patience.as_millis()));
+                return Err(Error::new(
+                    Kind::Timeout,
+                    "timed out waiting for the client to read scan results",
+                )
+                .with("waited_ms", patience.as_millis()));
             }
         }
     }
@@ -345,7 +349,7 @@ fn query(request: message::ScanRequest, timeout: Duration) -> Result<Query> {
 }
 
 fn unexpected() -> Error {
-    Error::internal("a request was answered with something else")
+    Error::internal("unexpected reply type for the request")
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! What clients ask of the partitions: found out whose it is, done here or passed on to who can.
+//! Routes a key-value request to its partition, and executes it locally or forwards it to another
+//! node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +95,10 @@ fn partition_of(
         Some(execute::Operation::Scan(scan)) => {
             named(partitions, scan.partition, std::iter::empty())
         }
-        None => Err(Error::new(Kind::Unsupported, "an operation that is not known here")),
+        None => Err(Error::new(
+            Kind::Unsupported,
+            "this version does not support the operation; upgrade the node",
+        )),
     }
 }
 
@@ -112,8 +116,11 @@ fn named<'a>(
     })?;
     match keys.all(|key| Token::of(key).partition(partitions) == named) {
         true => Ok(named),
-        false => Err(Error::new(Kind::InvalidArgument, "a key of another partition")
-            .with("partition", named)),
+        false => Err(Error::new(
+            Kind::InvalidArgument,
+            "a key does not belong to the requested partition",
+        )
+        .with("partition", named)),
     }
 }
 
@@ -146,12 +153,15 @@ pub(crate) async fn run(
         }
     }
     if execute.hops >= HOPS {
-        return Err(Error::new(Kind::Unavailable, "the partition's leader is not known here")
-            .with("partition", partition));
+        return Err(Error::new(
+            Kind::Unavailable,
+            "this node does not know the partition's leader",
+        )
+        .with("partition", partition));
     }
     let target = forward_to(core, partition, replica.as_deref(), anywhere);
     let target = target.map_err(|error| match core.host.damage().of(partition) {
-        Some(_) => Error::new(Kind::Corruption, "what this node has of the partition is damaged")
+        Some(_) => Error::new(Kind::Corruption, "this node's replica of the partition is corrupt")
             .with("partition", partition)
             .because(error),
         None => error,
@@ -167,7 +177,7 @@ pub(crate) async fn run(
             }
             Ok(executed)
         }
-        _ => Err(Error::internal("a request was answered with something else")),
+        _ => Err(Error::internal("unexpected reply type for the request")),
     }
 }
 
@@ -311,7 +321,7 @@ async fn find(
             let consistency = Some(how.number());
             Ok(executed::Result::Page(message::Page { pairs: pairs.collect(), more, consistency }))
         }
-        _ => Err(Error::internal("not a read")),
+        _ => Err(Error::internal("the operation is not a read")),
     }
 }
 

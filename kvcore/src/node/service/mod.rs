@@ -1,4 +1,9 @@
 //! Request handling.
+//!
+//! - `dispatch` receives requests from links and from the in-process client.
+//! - `kv` executes or forwards key-value requests.
+//! - `gateway` serves the public gRPC API.
+//! - `response_quota` accounts for the memory of its responses.
 
 pub(super) mod dispatch;
 pub(super) mod gateway;

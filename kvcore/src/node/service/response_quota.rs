@@ -1,4 +1,4 @@
-//! What the answers to one plain call take.
+//! Memory accounting for the responses to one public RPC.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -66,9 +66,12 @@ impl Noted {
                 let left = self.left.fetch_update(Ordering::AcqRel, Ordering::Acquire, rest);
                 left.map(drop).map_err(|left| {
                     drop(self.room.split(taken));
-                    Error::new(Kind::TooLarge, "the values are too much for one answer")
-                        .with("bytes", bytes)
-                        .with("left", left)
+                    Error::new(
+                        Kind::TooLarge,
+                        "the values exceed the response size limit; request fewer keys",
+                    )
+                    .with("bytes", bytes)
+                    .with("left", left)
                 })
             }
             Some(executed::Result::Page(page)) => {

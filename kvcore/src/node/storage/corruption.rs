@@ -1,8 +1,8 @@
-//! Replicas on this node whose log or state is damaged.
+//! Records which replicas on this node have a corrupt log or state.
 //!
-//! Such a replica has forgotten something that it promised: it must neither vote nor lead any more, not
-//! after a restart either. So it is written down, as an empty file in `damaged/`, before anything else
-//! is done about it, and forgotten only when the map has another replica in its place.
+//! Such a replica may have lost entries or votes that it acknowledged, so it must never vote or
+//! lead again, even after a restart. An empty marker file is written to `damaged/` before any other
+//! action, and deleted only once the cluster metadata has replaced the replica.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -98,7 +98,7 @@ impl Damage {
     pub(crate) fn salvaged(&self, group: GroupId, replica: ReplicaId, damage: Error) -> Result<()> {
         match group {
             GroupId::Partition(partition) => {
-                tracing::error!(%partition, %replica, error = %damage, "replica is damaged");
+                tracing::error!(%partition, %replica, error = %damage, "replica is corrupt");
                 self.note(partition, replica)
             }
             GroupId::Metadata => Err(damage),
@@ -145,7 +145,8 @@ pub(crate) fn read(dir: &Path) -> Result<BTreeMap<PartitionId, ReplicaId>> {
             Some((PartitionId(partition.parse().ok()?), ReplicaId(replica.parse().ok()?)))
         });
         let (partition, replica) = parsed.ok_or_else(|| {
-            Error::new(Kind::Corruption, "not the note of a damaged replica").with("name", &name)
+            Error::new(Kind::Corruption, "the file name is not a valid corruption marker")
+                .with("name", &name)
         })?;
         known.insert(partition, replica);
     }

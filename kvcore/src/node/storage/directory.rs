@@ -125,7 +125,7 @@ fn take(lock: &File, path: &Path) -> Result<()> {
     lock.try_lock().map_err(|error| {
         match error {
             TryLockError::WouldBlock => {
-                Error::new(Kind::InvalidArgument, "the data directory is in use by another process")
+                Error::new(Kind::InvalidArgument, "the data directory is in use by another process or already open in this one; close the node that uses it or choose another directory")
             }
             TryLockError::Error(error) => {
                 Error::new(Kind::InvalidArgument, "the data directory cannot be used")

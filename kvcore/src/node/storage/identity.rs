@@ -1,4 +1,4 @@
-//! Who this node is, in a file: `identity.json` in the data directory.
+//! Reads and atomically writes `identity.json`, which holds the node's id and cluster membership.
 
 use std::fs;
 use std::path::Path;
@@ -101,9 +101,12 @@ fn parse(bytes: &[u8]) -> Result<Identity> {
     let Version { format } =
         serde_json::from_slice(bytes).map_err(|error| damaged().because(error))?;
     let Ok(level) = level::known(format.wrapping_sub(FORMAT)) else {
-        return Err(Error::new(Kind::Unsupported, "the data directory is of another version")
-            .with("format", format)
-            .with("known", FORMAT + u32::from(level::SUPPORTED)));
+        return Err(Error::new(
+            Kind::Unsupported,
+            "the data directory has an unsupported format; use the version of distkv that wrote it",
+        )
+        .with("format", format)
+        .with("known", FORMAT + u32::from(level::SUPPORTED)));
     };
     let stored: Stored = serde_json::from_slice(bytes).map_err(|error| damaged().because(error))?;
     let node = stored.node.parse().map_err(|error| damaged().because(error))?;

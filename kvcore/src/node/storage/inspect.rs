@@ -1,5 +1,4 @@
-//! What is in the data directory of a node that does not run, and what is wrong with it. Nothing there is
-//! changed.
+//! Read-only inspection and verification of a stopped node's data directory.
 
 use std::path::{Path, PathBuf};
 
@@ -15,26 +14,26 @@ use crate::raft::verify::{self, Interrupted};
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::{self, GroupLog, Position, Tag};
 
-/// What is in a data directory.
+/// The contents of a data directory, as reported by [`inspect`].
 #[derive(Debug, Default, Serialize)]
 pub struct Inspection {
     /// The directory.
     pub directory: PathBuf,
     /// The node's id, in hexadecimal.
     pub node: Option<String>,
-    /// Its cluster's, if it has come to one.
+    /// The cluster's id, if the node has joined one.
     pub cluster: Option<String>,
     /// The log's files.
     pub log: LogFiles,
     /// The state's files.
     pub state: StateFiles,
-    /// What is kept of each group, partitions first.
+    /// The stored replicas, partitions first.
     pub replicas: Vec<StoredReplica>,
-    /// Snapshots whose installation was interrupted; the next start goes on with them.
+    /// Interrupted snapshot installations. The next start resumes them.
     pub interrupted: Vec<String>,
-    /// Replicas that were found damaged while the node ran, and have not been replaced yet.
+    /// Replicas that were marked corrupt while the node ran and are not replaced yet.
     pub damaged: Vec<String>,
-    /// What is wrong, one sentence each: empty for a sound directory.
+    /// One sentence per problem found; empty for a healthy directory.
     pub findings: Vec<String>,
 }
 
@@ -45,27 +44,27 @@ pub struct LogFiles {
     pub segments: usize,
     /// Their bytes.
     pub bytes: u64,
-    /// Files that wait to become segments.
+    /// Spare files, to be used as segments.
     pub spares: usize,
     /// Their bytes.
     pub spare_bytes: u64,
     /// Batches in the segments.
     pub batches: u64,
-    /// Whether the end is known to be the end: else a last batch that a power failure damaged would not
-    /// be told from one that was never acknowledged.
+    /// Whether the log has an end marker. Without one, a last batch corrupted by a power failure
+    /// cannot be distinguished from one that was never acknowledged.
     pub stamped: bool,
 }
 
-/// The files of a state.
+/// The files of the storage engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StateFiles {
-    /// How many hold data, or records about it.
+    /// The number of data and metadata files.
     pub files: u64,
     /// Their bytes.
     pub bytes: u64,
 }
 
-/// What is kept of one replica.
+/// The stored log and state of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct StoredReplica {
     /// The group, `metadata` or `partition N`.
@@ -74,15 +73,15 @@ pub struct StoredReplica {
     pub replica: u64,
     /// The newest term that it knows of.
     pub term: Option<u64>,
-    /// The index up to which its log was dropped.
+    /// The last purged log index.
     pub purged: Option<u64>,
     /// The index of the first entry in its log.
     pub first: Option<u64>,
     /// The index of the last one.
     pub last: Option<u64>,
-    /// The index that was last known to be committed; it may lie further on.
+    /// The last recorded commit index. The actual one may be higher.
     pub committed: Option<u64>,
-    /// The index up to which its state on disk is applied.
+    /// The applied index of its state on disk.
     pub applied: Option<u64>,
     /// Entries in its log.
     pub entries: u64,
@@ -94,15 +93,17 @@ pub struct StoredReplica {
     pub bytes: u64,
     /// Its revision counter.
     pub revision: u64,
-    /// Sessions that it remembers.
+    /// Client sessions in its state.
     pub sessions: usize,
 }
 
-/// Looks at a data directory; reads everything in it if `thorough`, and decodes it.
+/// Inspects a stopped node's data directory without changing it. With `thorough`, reads and decodes
+/// all data.
 ///
 /// # Errors
-/// `InvalidArgument` if there is no such directory or a process uses it, `NotFound` if no node has ever
-/// used it, `Unsupported` if a newer version wrote it, `Internal`. Damage is no error but a finding.
+/// `InvalidArgument` if the directory is missing or in use, `NotFound` if no node has used it,
+/// `Unsupported` if a newer version wrote it, or `Internal`. Corruption is reported in the
+/// findings, not as an error.
 pub fn inspect(dir: &Path, thorough: bool) -> Result<Inspection> {
     let _held = Directory::hold(dir)?;
     let mut inspection = Inspection { directory: dir.to_owned(), ..Inspection::default() };
@@ -146,7 +147,10 @@ impl Inspection {
         let Some(identity) = self.take(Identity::load(dir))? else { return Ok(None) };
         let Some(identity) = identity else {
             if dir.join(LOG).exists() || dir.join(STATE).exists() {
-                self.finding(&Error::new(Kind::Corruption, "the directory has lost its identity"));
+                self.finding(&Error::new(
+                    Kind::Corruption,
+                    "the directory has lost its identity file",
+                ));
                 return Ok(None);
             }
             return Err(Error::new(Kind::NotFound, "no node has ever used this directory")
@@ -158,7 +162,7 @@ impl Inspection {
         self.cluster = Some(place.cluster.to_string());
         for part in [LOG, STATE] {
             if !dir.join(part).is_dir() {
-                let lost = Error::new(Kind::Corruption, "the directory has lost a part");
+                let lost = Error::new(Kind::Corruption, "a required subdirectory is missing");
                 self.finding(&lost.with("missing", dir.join(part).display()));
             }
         }
@@ -311,7 +315,7 @@ impl Inspection {
         if let (Some(expected), Some(found)) = (expected, found)
             && expected != found
         {
-            let other = "the metadata group's state is another replica's than the identity says";
+            let other = "the metadata replica id in the state does not match the identity file";
             self.finding(
                 &Error::new(Kind::Corruption, other)
                     .with("expected", expected)
@@ -378,7 +382,7 @@ fn continues(applied: Option<Position>, log: Option<&GroupLog>) -> Result<()> {
     let applied = applied.map_or(0, |position| position.index);
     match log.purged {
         Some(purged) if purged.index > applied => {
-            Err(Error::new(Kind::Corruption, "the log has forgotten what the state does not have")
+            Err(Error::new(Kind::Corruption, "applied index is behind the last purged log index")
                 .with("purged", purged.index)
                 .with("applied", applied))
         }

@@ -1,4 +1,4 @@
-//! A directory of a real node, whole and in every way damaged.
+//! Tests of inspection on a real data directory, intact and with each kind of corruption.
 
 use std::fs;
 
@@ -119,9 +119,9 @@ fn damage_anywhere_is_found_and_named() {
     let nobody = damaged(&|dir| fs::remove_file(dir.join("identity.json")).unwrap());
     assert!(nobody.contains("lost its identity"), "{nobody}");
     let no_log = damaged(&|dir| fs::remove_dir_all(dir.join(LOG)).unwrap());
-    assert!(no_log.contains("lost a part") && no_log.contains("no log"), "{no_log}");
+    assert!(no_log.contains("subdirectory is missing") && no_log.contains("no log"), "{no_log}");
     let no_state = damaged(&|dir| fs::remove_dir_all(dir.join(STATE)).unwrap());
-    assert!(no_state.contains("lost a part"), "{no_state}");
+    assert!(no_state.contains("subdirectory is missing"), "{no_state}");
     let mark = damaged(&|dir| {
         let folder = dir.join(SNAPSHOTS).join("in-1-5");
         fs::create_dir_all(&folder).unwrap();

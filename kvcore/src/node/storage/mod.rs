@@ -1,4 +1,10 @@
-//! Where a node keeps its logs and its state: a directory, or memory.
+//! A node's log and storage engine, in a data directory or in memory.
+//!
+//! - `directory` defines the layout and locks the directory.
+//! - `identity` stores the node's id and membership.
+//! - `space` tracks free disk space and the reserve.
+//! - `corruption` records corrupt replicas.
+//! - `inspect` examines a stopped node's directory.
 
 pub(super) mod corruption;
 pub(super) mod directory;
@@ -123,7 +129,7 @@ impl Storage {
         let Some(dir) = self.directory() else { return Ok(()) };
         let _alone = self.identity.lock();
         self.check_in_place()?;
-        let lost = || Error::new(Kind::Corruption, "the data directory has lost its identity");
+        let lost = || Error::new(Kind::Corruption, "the data directory has lost its identity file");
         let mut identity = Identity::load(dir)?.ok_or_else(lost)?;
         let place = identity.place.as_mut().ok_or_else(lost)?;
         place.level = place.level.max(level);
@@ -155,7 +161,7 @@ impl Storage {
             if !path.is_dir() {
                 return Err(Error::new(
                     Kind::Corruption,
-                    "the data directory has lost a part; remove all of it to join as a new node",
+                    "a required subdirectory is missing; delete the data directory to join as a new node",
                 )
                 .with("missing", path.display()));
             }
@@ -166,7 +172,7 @@ impl Storage {
         if !wal::is_established(&log)? {
             return Err(Error::new(
                 Kind::Corruption,
-                "the data directory has lost its log; remove all of it to join as a new node",
+                "the data directory has lost its log; delete the directory to join as a new node",
             )
             .with("empty", log.display()));
         }
@@ -217,11 +223,12 @@ impl Storage {
     /// `StorageFull`, `Overloaded`.
     pub(super) fn admit(&self, bytes: usize) -> Result<Option<Room>> {
         match &*self.logs.read() {
-            Logs::Disk(wal) if wal.is_full() => {
-                Err(Error::new(Kind::StorageFull, "the disk of the partition's leader is full"))
-            }
+            Logs::Disk(wal) if wal.is_full() => Err(Error::new(
+                Kind::StorageFull,
+                "the disk of the partition's leader is full; free disk space on that node",
+            )),
             Logs::Disk(wal) if wal.pressure() => {
-                Err(Error::new(Kind::Overloaded, "the node's log has too much to write"))
+                Err(Error::new(Kind::Overloaded, "the node's log write queue is full; retry later"))
             }
             Logs::Disk(_) => Ok(None),
             Logs::Memory { engine, coming, .. } => {
@@ -229,10 +236,13 @@ impl Storage {
                 // What is written meanwhile counts twice for a moment, rather than not at all.
                 let (coming, held) = (coming.used(), engine.bytes());
                 if held.saturating_add(coming) as u64 > self.config.memory_limit {
-                    return Err(Error::new(Kind::Overloaded, "the node's memory is full")
-                        .with("bytes", held)
-                        .with("coming", coming)
-                        .with("limit", self.config.memory_limit));
+                    return Err(Error::new(
+                        Kind::Overloaded,
+                        "the node's memory is full; delete keys or raise memory_limit",
+                    )
+                    .with("bytes", held)
+                    .with("incoming_bytes", coming)
+                    .with("limit", self.config.memory_limit));
                 }
                 Ok(Some(room))
             }
@@ -316,7 +326,7 @@ impl Storage {
                     stored.iter().map(|(group, _)| keys::stored(*group)).collect();
                 self.engine.salvage(&groups, &mut |number, error| match stored.get(number) {
                     Some((group, owner)) => damaged(*group, *owner, error),
-                    None => Err(Error::internal("a group was salvaged that was not asked for")),
+                    None => Err(Error::internal("salvage returned a group that was not requested")),
                 })?;
             }
             Some(_) => {
@@ -363,7 +373,7 @@ impl Storage {
             (Err(error), Logs::Disk(wal))
                 if error.kind() == Kind::Corruption || error.is_unreadable() =>
             {
-                tracing::warn!(%error, "the state does not say whose it is");
+                tracing::warn!(%error, "cannot read the replica id from the stored state");
                 // In order, so that the newest is the one that stays.
                 let newest = wal.tags().into_iter().map(|tag| (tag.group, tag.replica));
                 Ok(newest.collect::<BTreeMap<_, _>>().into_iter().collect())
@@ -444,7 +454,7 @@ mod tests {
         let held = Directory::lock(dir.path()).unwrap();
         let error = Directory::lock(dir.path()).err().unwrap();
         assert_eq!(error.kind(), Kind::InvalidArgument);
-        assert!(error.message().contains("in use by another process"));
+        assert!(error.message().contains("in use by another process or already open in this one"));
         drop(held);
         assert!(Directory::lock(dir.path()).is_ok());
     }

@@ -1,11 +1,10 @@
-//! How much room the disk has, and what is held back for when it has none.
+//! Tracks free disk space and manages the reserve file.
 //!
-//! A full disk is met in two steps. When little is left the node takes no more writes of its own and has
-//! others lead, while it still follows: that is [`Level::Low`]. To clear up it needs room itself (tables
-//! are written out, logs trimmed, files merged), so a part of the disk is held back all the time, in a
-//! file of nothing, and given back at that moment. When not even the log gets its next segment, it
-//! stops following as well: [`Level::Out`]. Reads go on in either case. As soon as there is room again
-//! for what is held back and some more, it is held back again, and the node takes writes.
+//! At [`Level::Low`] the node rejects writes as a leader and transfers leadership, but still
+//! follows. It also releases the reserve file, because flushes and compaction need space before
+//! they free any. At [`Level::Out`] the log cannot allocate a segment, and the node stops following
+//! too. Reads continue at both levels. Once the reserve and a margin fit again, the node recreates
+//! the reserve and accepts writes.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -68,9 +67,10 @@ impl Space {
         match self.level() {
             Level::Plenty => Ok(()),
             Level::Low if removes => Ok(()),
-            Level::Low | Level::Out => {
-                Err(Error::new(Kind::StorageFull, "the disk of the partition's leader is full"))
-            }
+            Level::Low | Level::Out => Err(Error::new(
+                Kind::StorageFull,
+                "the disk of the partition's leader is full; free disk space on that node",
+            )),
         }
     }
 }
@@ -125,7 +125,7 @@ impl Keeper {
             Ok(level) => level,
             Err(error) => {
                 if !std::mem::replace(&mut self.silent, true) {
-                    tracing::warn!(%error, "the room on the disk is not known");
+                    tracing::warn!(%error, "cannot determine free disk space");
                 }
                 return;
             }
@@ -135,9 +135,9 @@ impl Keeper {
         self.level.send_if_modified(|known| {
             let changed = *known != level;
             if changed && level == Level::Plenty {
-                tracing::info!("the disk has room again: writes are taken");
+                tracing::info!("disk space is available again; accepting writes");
             } else if changed {
-                tracing::warn!(?level, "the disk is full: no writes are taken");
+                tracing::warn!(?level, "the disk is full; rejecting writes until space is freed");
             }
             *known = level;
             changed
