@@ -1,4 +1,4 @@
-//! Bytes in flight, held to a limit.
+//! A quota on bytes in flight. A reservation beyond the limit fails with `Overloaded`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

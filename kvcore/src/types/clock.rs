@@ -1,7 +1,12 @@
-//! Time and chance, as the rest of the code sees them.
+//! The injected clock and source of randomness.
 //!
-//! Nothing below the API reads a clock or draws a random number by itself: it asks the [`Seam`] it
-//! was given. A simulation hands in its own, and the same seed then gives the same run.
+//! Below `api`, the wall clock and random numbers come from the [`Seam`], so a simulation can
+//! supply its own. So does the monotonic clock that counts during suspend, which log time,
+//! sessions, the connection pool and the suspend check of lease reads use.
+//!
+//! Other clocks are read directly. Timeouts, Raft timers and leases use Tokio's clock, which a
+//! simulation can pause and advance. Blocking code in `wal`, `engine`, `node::storage` and `api`
+//! uses `std::time::Instant`, which it cannot.
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What a client may ask a partition to change, and what it is told.
+//! The write commands that a partition applies, and their outcomes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -9,18 +9,17 @@ use super::ids::{Revision, SessionId};
 /// Bytes that have most of a message for themselves.
 const LARGE: usize = 128 * 1024;
 
-/// What becomes of one key in a batch. `B` is what holds keys and values: [`Bytes`], or `&[u8]` where they are read out of a
-/// log entry and nothing need be copied.
+/// A change to one key in a batch. `B` is [`Bytes`], or `&[u8]` when borrowed from a log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change<B = Bytes> {
-    /// It gets that value.
+    /// Sets the key's value.
     Put {
         /// The key: 1 byte to `limits::KEY_BYTES`.
         key: B,
         /// The value: up to `limits::VALUE_BYTES`, may be empty.
         value: B,
     },
-    /// It is removed.
+    /// Deletes the key.
     Delete {
         /// The key.
         key: B,
@@ -200,10 +199,18 @@ impl Outcome {
         let error = Error::new(
             kind,
             match kind {
-                Kind::Conflict => "the condition does not hold",
-                Kind::Overloaded => "the partition remembers too many sessions or answers",
-                Kind::InvalidArgument => "the command has no number, or a deadline beyond any call",
-                Kind::SessionExpired => "the retry came too late to be recognized",
+                Kind::Conflict if revision == Some(0) => {
+                    "the condition failed: the key does not exist"
+                }
+                // The revision follows, which explains both `if_absent` and `if_revision`.
+                Kind::Conflict => "the condition failed: the key exists with",
+                Kind::Overloaded => "the partition's session table is full; retry later",
+                Kind::InvalidArgument => {
+                    "the command has no sequence number, or its deadline is too far in the future"
+                }
+                Kind::SessionExpired => {
+                    "the retry came too late to be deduplicated; read the key to see whether the write was applied"
+                }
                 _ => "the command was refused",
             },
         );

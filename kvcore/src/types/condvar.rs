@@ -1,8 +1,8 @@
-//! Waiting for another thread, in a way that a fork survives.
+//! A fork-safe condition variable.
 //!
-//! Threads that wait on `parking_lot`'s own condition variables stand in one list of the whole process, whose links lie in
-//! their stacks. A forked child has the list but not the threads, and its new threads get their stacks: the first that waits
-//! there finds nonsense. Those that wait here wait in the kernel, each for itself, and leave nothing behind.
+//! `parking_lot` links waiting threads into a process-wide list whose nodes are on their stacks. A
+//! forked child inherits the list but not the threads, and reuses their stacks, which corrupts the
+//! list. Here each thread waits in the kernel and leaves no such state.
 
 use std::sync::{self, PoisonError};
 use std::time::Duration;

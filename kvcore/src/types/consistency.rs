@@ -1,26 +1,24 @@
-//! How fresh a read must be.
+//! Read consistency levels, and which replicas may serve a read.
 
 use super::error::{Error, Kind, Result};
 
-/// How fresh a read must be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Consistency {
-    /// As of now: every write acknowledged before the read began is seen. The leader proves by a
-    /// quorum that it still leads (Ongaro's thesis, section 6.4, read index).
+    /// Sees every write acknowledged before the read began. The leader confirms its leadership with
+    /// a quorum (ReadIndex; Ongaro's thesis, section 6.4).
     #[default]
     Linearizable,
-    /// The same, but the leader may take it that it still leads for a while after a quorum has last
-    /// confirmed it (the thesis, section 6.4.1). Cheaper, and as fresh as long as the clocks of the nodes run at
-    /// nearly the same rate.
+    /// The leader skips the quorum round trip while it holds a lease (section 6.4.1). Linearizable
+    /// as long as the nodes' clocks run at nearly the same rate.
     Lease,
-    /// Whatever the replica that is asked has applied by now, be it the leader or not: it may lie behind, and a
-    /// later read may even go back when another replica answers it. Asks nobody, so it also works where there
-    /// is no majority.
+    /// Reads the applied state of any replica, and works without a quorum. The result may be out of
+    /// date, and a later read from another replica may return an older value.
     Stale,
 }
 
 impl Consistency {
-    /// Its number in messages.
+    /// The level's number on the wire.
     pub fn number(self) -> u32 {
         match self {
             Consistency::Linearizable => 0,
@@ -29,7 +27,7 @@ impl Consistency {
         }
     }
 
-    /// That of a message.
+    /// The level with this wire number.
     ///
     /// # Errors
     /// `Unsupported` for one that this version does not know.
@@ -38,8 +36,11 @@ impl Consistency {
             0 => Ok(Consistency::Linearizable),
             1 => Ok(Consistency::Lease),
             2 => Ok(Consistency::Stale),
-            _ => Err(Error::new(Kind::Unsupported, "a kind of read that is not known here")
-                .with("consistency", number)),
+            _ => Err(Error::new(
+                Kind::Unsupported,
+                "this version does not support the consistency level",
+            )
+            .with("consistency", number)),
         }
     }
 }

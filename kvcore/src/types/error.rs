@@ -1,8 +1,8 @@
-//! What can go wrong: one error type, with a kind out of one table.
+//! The error type and its table of kinds.
 //!
-//! The table is the contract of every language: each binding is generated or checked from
-//! [`Kind::ALL`]. "Maybe applied: no" is a promise: once a command has been proposed, an unknown
-//! outcome is always `Timeout`, `Cancelled`, `Internal` or `SessionExpired`.
+//! Every binding is generated from or checked against [`Kind::ALL`]. Invariant: once a command has
+//! been proposed, an unknown outcome is always `Timeout`, `Cancelled`, `Internal` or
+//! `SessionExpired`. Any other kind means that it was not applied.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $code:literal, retry: $retry:literal, applied: $applied:literal;)*) => {
-        /// What went wrong, as far as a program needs to know.
+        /// The category of an error, for programs to act on.
         #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
         #[repr(u32)]
         pub enum Kind {
@@ -43,27 +43,27 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// The caller asked for something that makes no sense; the message names it.
+    /// An argument is invalid; the message names it.
     InvalidArgument = 1, retry: false, applied: false;
     /// An administrative object does not exist. A missing key is no error.
     NotFound = 2, retry: false, applied: false;
-    /// A condition did not hold; carries the current revision.
+    /// A write condition failed. The error carries the key's current revision.
     Conflict = 3, retry: false, applied: false;
-    /// Something is above its limit; the message names both.
+    /// A size or count exceeds its limit; the message gives both.
     TooLarge = 4, retry: false, applied: false;
     /// No quorum or no leader in time.
     Unavailable = 5, retry: true, applied: false;
-    /// The time was up after the command had been proposed: the outcome is unknown.
+    /// The call timed out after the command may have been proposed; the outcome is unknown.
     Timeout = 6, retry: true, applied: true;
-    /// A queue or table is full; later may be better.
+    /// A queue or table is full; retry later.
     Overloaded = 7, retry: true, applied: false;
-    /// The disk is full. Heals when space returns.
+    /// The disk is full. Writes resume when space is freed.
     StorageFull = 8, retry: true, applied: false;
-    /// Stored bytes are not what was written.
+    /// Stored data is corrupt.
     Corruption = 9, retry: false, applied: false;
-    /// The caller did not say who it is.
+    /// The caller is not authenticated.
     Unauthenticated = 10, retry: false, applied: false;
-    /// The caller may not do that.
+    /// The caller is not permitted to make this request.
     PermissionDenied = 11, retry: false, applied: false;
     /// The handle was closed.
     Closed = 12, retry: false, applied: false;
@@ -71,15 +71,15 @@ kinds! {
     Forked = 13, retry: false, applied: false;
     /// A blocking call inside a callback.
     WouldDeadlock = 14, retry: false, applied: false;
-    /// The other side belongs to another cluster.
+    /// The peer belongs to another cluster.
     WrongCluster = 15, retry: false, applied: false;
     /// The caller cancelled the call; the outcome is unknown.
     Cancelled = 16, retry: false, applied: true;
-    /// The other side is of another version and cannot do this.
+    /// The peer's version does not support the request.
     Unsupported = 17, retry: false, applied: false;
-    /// A defect in distkv.
+    /// A bug in distkv.
     Internal = 18, retry: false, applied: true;
-    /// The retry came too late to be recognized as one.
+    /// The retry came too late to be deduplicated; the outcome is unknown.
     SessionExpired = 19, retry: false, applied: true;
 }
 
@@ -101,7 +101,8 @@ impl fmt::Display for Kind {
     }
 }
 
-/// An error: a kind, a sentence, and the things it is about. One pointer wide.
+/// An error with a kind, a message with key-value context, and an optional source. One pointer
+/// wide.
 pub struct Error(Box<Inner>);
 
 struct Inner {
@@ -126,64 +127,74 @@ impl Error {
         }))
     }
 
-    /// A defect in distkv: something that its own code rules out.
+    /// An `Internal` error, for a violated invariant.
     pub fn internal(message: impl Into<String>) -> Error {
         Error::new(Kind::Internal, message)
     }
 
-    /// Adds ``name=`value` `` at the end of the message.
+    /// Appends ``name=`value` `` to the message, unless it already has that pair.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl fmt::Display) -> Error {
-        use fmt::Write;
-        let written = write!(self.0.message, " {name}=`{value}`");
-        debug_assert!(written.is_ok(), "writing to a string cannot fail");
+        let pair = format!(" {name}=`{value}`");
+        if !self.0.message.contains(&pair) {
+            self.0.message.push_str(&pair);
+        }
         self
     }
 
-    /// Adds the error underneath.
+    /// Like [`with`](Error::with), but drops any earlier value of `name` from the message.
+    #[must_use]
+    pub(crate) fn with_replaced(mut self, name: &str, value: impl fmt::Display) -> Error {
+        let prefix = format!(" {name}=`");
+        let earlier = pairs(&self.0.message).filter(|pair| pair.starts_with(&prefix));
+        self.0.message = without(self.0.message.clone(), earlier);
+        self.with(name, value)
+    }
+
+    /// Sets the underlying cause.
     #[must_use]
     pub fn because(mut self, source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
         self.0.source = Some(source.into());
         self
     }
 
-    /// Adds the revision in force, for `Conflict`.
+    /// Sets the key's current revision, for `Conflict`.
     #[must_use]
     pub fn at_revision(mut self, revision: Revision) -> Error {
         self.0.revision = Some(revision);
         self
     }
 
-    /// Adds the log time of a partition that refused a command for its deadline, which follows from another calendar.
+    /// Sets the log time of a partition that rejected a command's deadline because of clock skew.
     #[must_use]
     pub fn at_log_time(mut self, log_time_ms: u64) -> Error {
         self.0.log_time_ms = Some(log_time_ms);
         self
     }
 
-    /// The same without a log time: an earlier attempt may have been applied, so the command keeps its deadline.
+    /// Clears the log time: an earlier attempt may have been applied, so the command must keep its
+    /// deadline.
     #[must_use]
     pub fn undated(mut self) -> Error {
         self.0.log_time_ms = None;
         self
     }
 
-    /// Says that the disk refused to read back what it stores: it may next time, or never again.
+    /// Marks the error as a failed disk read, which may be transient or permanent.
     #[must_use]
     pub fn unreadable(mut self) -> Error {
         self.0.unreadable = true;
         self
     }
 
-    /// The same error under another kind: for the one place that knows more than where it arose.
+    /// Changes the kind, for a caller that has more context than the error's origin.
     #[must_use]
     pub fn into_kind(mut self, kind: Kind) -> Error {
         self.0.kind = kind;
         self
     }
 
-    /// The same error for one more of those who wait for it; what lay underneath becomes part of its
-    /// message.
+    /// Copies the error. Its source becomes part of the copy's message.
     #[must_use]
     pub fn again(&self) -> Error {
         let mut error = Error::new(self.0.kind, self.to_string());
@@ -198,17 +209,17 @@ impl Error {
         self.0.kind
     }
 
-    /// The sentence, with its pairs, without the source.
+    /// The message with its key-value context, without the source.
     pub fn message(&self) -> &str {
         &self.0.message
     }
 
-    /// Whether it is that the disk refused to read back what it stores.
+    /// Whether the error is a failed disk read.
     pub fn is_unreadable(&self) -> bool {
         self.0.unreadable
     }
 
-    /// The revision in force, for `Conflict`.
+    /// The key's current revision, for `Conflict`.
     pub fn revision(&self) -> Option<Revision> {
         self.0.revision
     }
@@ -220,11 +231,26 @@ impl Error {
     }
 }
 
+/// The key-value pairs of a message, each with its leading space. They are parsed from the text
+/// because errors from other nodes arrive as text.
+fn pairs(message: &str) -> impl Iterator<Item = &str> {
+    message.match_indices("=`").filter_map(|(at, opening)| {
+        let (start, value) = (message[..at].rfind(' ')?, at + opening.len());
+        let end = value + message[value..].find('`')?;
+        Some(&message[start..=end])
+    })
+}
+
+fn without<'a>(text: String, pairs: impl Iterator<Item = &'a str>) -> String {
+    pairs.fold(text, |text, pair| text.replace(pair, ""))
+}
+
+/// The message, then the source without the pairs that the message already shows.
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.message)?;
         match &self.0.source {
-            Some(source) => write!(f, ": {source}"),
+            Some(source) => write!(f, ": {}", without(source.to_string(), pairs(&self.0.message))),
             None => Ok(()),
         }
     }
@@ -245,8 +271,8 @@ impl std::error::Error for Error {
     }
 }
 
-/// A failed system call: a full disk is `StorageFull`, all else `Internal` until the place that made
-/// the call says better.
+/// Maps a full disk to `StorageFull` and any other I/O error to `Internal`. Callers may refine the
+/// kind.
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Error {
         let kind = match error.kind() {
@@ -255,7 +281,7 @@ impl From<std::io::Error> for Error {
             }
             _ => Kind::Internal,
         };
-        Error::new(kind, "input or output failed").because(error)
+        Error::new(kind, "an I/O operation failed").because(error)
     }
 }
 
@@ -288,6 +314,13 @@ mod tests {
             Error::new(Kind::InvalidArgument, "address does not parse").with("value", "x:y");
         assert_eq!(error.to_string(), "address does not parse value=`x:y`");
         assert_eq!(format!("{error:?}"), "InvalidArgument: address does not parse value=`x:y`");
+    }
+
+    #[test]
+    fn a_pair_is_printed_once() {
+        let cause = Error::internal("inner").with("file", "ä b").with("node", 2);
+        let error = Error::internal("outer").with("file", "ä b").with("node", 1).with("node", 1);
+        assert_eq!(error.because(cause).to_string(), "outer file=`ä b` node=`1`: inner node=`2`");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Identities. Each is a type of its own, so that a node's id can never be passed for a replica's.
+//! Identifiers. Each has its own type, so a node id cannot be passed as a replica id.
 
 use std::fmt;
 use std::str::FromStr;
@@ -29,19 +29,19 @@ macro_rules! id {
 }
 
 id!(
-    /// One running member of the cluster: random, made once, kept in the data directory. Its address
-    /// may change; this does not. Shown as 16 hexadecimal digits.
+    /// A node's id: random, generated once and stored in the data directory. It survives address
+    /// changes. Shown as 16 hexadecimal digits.
     NodeId(u64),
     "{:016x}"
 );
 id!(
-    /// One cluster: random, made at its founding, carried by every link and every data directory.
-    /// Shown as 32 hexadecimal digits.
+    /// A cluster's id: random, generated at bootstrap, and carried by every link and data
+    /// directory. Shown as 32 hexadecimal digits.
     ClusterId(u128),
     "{:032x}"
 );
 id!(
-    /// One of the Q equal arcs of the token space, counted from 0.
+    /// A partition's number, from 0. Partitions are equal ranges of the token space.
     PartitionId(u16),
     "{}"
 );

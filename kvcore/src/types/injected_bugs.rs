@@ -1,7 +1,7 @@
-//! Bugs that are planted to see whether the tests find them.
+//! Injected bugs, which check that the tests detect them.
 //!
-//! Only builds with the feature `planted` have them, and there only the one that the environment names; in all
-//! others [`planted`] is no more than `false`.
+//! They exist only in builds with the `planted` feature, where an environment variable enables one.
+//! In other builds [`planted`] is always `false`.
 
 /// A bug that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,57 +1,58 @@
-//! How much of anything there may be. Everything has a limit; at the limit the caller gets a typed
-//! error that names it.
+//! Size and count limits. Exceeding one returns a typed error that names it.
 
 use bytes::Bytes;
 
 use super::command::Change;
 use super::error::{Error, Kind, Result};
 
-/// The most a key may have, in bytes. A key has at least one byte.
+/// Maximum key size in bytes. A key has at least one byte.
 pub const KEY_BYTES: usize = 16 * 1024;
-/// The most a value may have, in bytes. A value may be empty.
+/// Maximum value size in bytes. A value may be empty.
 pub const VALUE_BYTES: usize = 8 * 1024 * 1024;
-/// The most one batch may carry, in bytes.
+/// Maximum batch size in bytes.
 pub const BATCH_BYTES: usize = 16 * 1024 * 1024;
-/// The most operations one batch may carry.
+/// Maximum operations per batch.
 pub const BATCH_OPERATIONS: usize = 10_000;
-/// The most keys that one call may ask for.
+/// Maximum keys per multi-key read.
 pub const READ_KEYS: usize = 10_000;
-/// The most that the answer to one call of many keys may hold, in bytes.
+/// Maximum response size of a multi-key read, in bytes.
 pub const ANSWER_BYTES: usize = 256 * 1024 * 1024;
-/// The most that one page of a scan may hold, in bytes; more only if its first pair does.
+/// Maximum size of a scan page in bytes, unless its first pair alone is larger.
 pub const PAGE_BYTES: usize = 1024 * 1024;
-/// The most pairs that one page of a scan may hold.
+/// Maximum pairs per scan page.
 pub const PAGE_PAIRS: usize = 10_000;
 /// The largest message between two processes, in bytes.
 pub const MESSAGE_BYTES: usize = 20 * 1024 * 1024;
 /// Bytes of requests a node holds in flight at once.
 pub const INFLIGHT_BYTES: usize = 256 * 1024 * 1024;
-/// Sessions one partition remembers at feature level 0. No setting: all replicas of it must judge alike.
+/// Maximum sessions per partition at feature level 0. Not configurable, because all replicas must
+/// apply the same limit.
 pub const SESSIONS_PER_PARTITION: usize = 10_000;
-/// Sessions one partition remembers from feature level 1.
+/// Maximum sessions per partition from feature level 1.
 pub const MANY_SESSIONS_PER_PARTITION: usize = 256 * 1024;
-/// Answers one partition remembers of one session.
+/// Maximum cached responses per session and partition.
 pub const ANSWERS_PER_SESSION: usize = 64 * 1024;
-/// Bytes of answers one partition remembers, and one answer more. From feature level 1, twice as many.
+/// Maximum bytes of cached responses per partition, plus one response. Doubled from feature level
+/// 1.
 pub const ANSWERS_BYTES: usize = 32 * 1024 * 1024;
-/// How far a command's deadline may lie ahead of log time, in milliseconds: a day, the longest call; the 300 s for
-/// which its retries are recognized beyond that; and as much for clocks that differ.
+/// How far a command's deadline may be ahead of log time, in milliseconds: one day for the longest
+/// call, 300 s to deduplicate its retries, and 300 s for clock skew.
 pub const DEADLINE_MS: u64 = (24 * 3600 + 600) * 1000;
 /// Partitions of a cluster: a power of two from 1 to this.
 pub const PARTITIONS: u16 = 4096;
-/// Virtual nodes of one member of weight 1.
+/// Maximum virtual nodes of a member of weight 1.
 pub const VNODES: u32 = 4096;
-/// The replication factor.
+/// Maximum replication factor.
 pub const REPLICATION_FACTOR: u8 = 9;
 
 /// The limits in force on a node or client: the constants above, or less.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes of a key. Default: 16 KiB, which is also the most.
+    /// Key size in bytes. Default and maximum: 16 KiB.
     pub key_bytes: usize,
-    /// Bytes of a value. Default: 8 MiB, which is also the most.
+    /// Value size in bytes. Default and maximum: 8 MiB.
     pub value_bytes: usize,
-    /// Bytes of requests in flight at once. Default: 256 MiB, which is also the most.
+    /// Bytes of requests in flight. Default and maximum: 256 MiB.
     pub inflight_bytes: usize,
 }
 

@@ -1,11 +1,16 @@
-//! Floor 0: the words everything else is said in.
+//! Layer 0: the types that all other layers share.
 //!
-//! Identities ([`ids`]), the token space ([`token`]), what a client may ask for ([`command`],
-//! [`consistency`]), what can go wrong ([`error`]), how much of anything there may be ([`limits`], [`budget`]), what time and
-//! chance look like ([`clock`]), how threads wait for each other ([`condvar`]) and what a user may configure ([`config`]).
+//! - [`ids`] and [`token`]: identifiers and the token space.
+//! - [`command`] and [`consistency`]: writes and read consistency levels.
+//! - [`error`]: the error type.
+//! - [`config`], [`limits`], [`budget`] and `level`: options, limits, memory quotas and feature
+//!   levels.
+//! - [`clock`]: the injected clock and randomness.
+//! - [`condvar`] and `os`: a fork-safe condition variable and operating system helpers.
+//! - `injected_bugs`: bugs that test builds can enable.
 //!
-//! Apart from `os`, nothing here does I/O, reads a clock or knows a runtime: the floor is plain data, so that every
-//! other floor can be tested with values made by hand.
+//! Only `os` does I/O, and nothing here needs an async runtime, so tests can construct these values
+//! directly.
 
 pub mod budget;
 pub mod clock;

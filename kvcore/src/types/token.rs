@@ -1,4 +1,4 @@
-//! The token space: 64-bit positions, cut into Q equal arcs called partitions.
+//! The token space: 64-bit key hashes, divided into equal ranges called partitions.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;

@@ -1,4 +1,4 @@
-//! What is fixed at a cluster's founding.
+//! Cluster settings that are fixed at bootstrap.
 
 use serde::{Deserialize, Serialize};
 
@@ -52,20 +52,20 @@ impl ClusterConfig {
     }
 }
 
-/// What a starting node says about its cluster: each field is a demand, or nothing. A founder takes
-/// the default for what is not said; a joining node takes what the cluster has.
+/// The cluster settings that a starting node requires. An unset field takes the default at
+/// bootstrap, and the cluster's value when joining.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Founding {
-    /// Partitions. Default: 8 for a founder.
+    /// The number of partitions. Default at bootstrap: 8.
     pub partitions: Option<u16>,
-    /// Replication factor. Default: 3 for a founder.
+    /// The replication factor. Default at bootstrap: 3.
     pub replication_factor: Option<u8>,
-    /// Virtual nodes. Default: 64 for a founder.
+    /// Virtual nodes per node of weight 1. Default at bootstrap: 64.
     pub vnodes: Option<u32>,
 }
 
 impl Founding {
-    /// What a founder makes of it.
+    /// The configuration of a new cluster, with defaults for unset fields.
     ///
     /// # Errors
     /// As [`ClusterConfig::validate`].
@@ -81,7 +81,7 @@ impl Founding {
         Ok(config)
     }
 
-    /// Checks the demands against a cluster's.
+    /// Checks that the fields that are set match an existing cluster.
     ///
     /// # Errors
     /// `InvalidArgument` naming what differs.
@@ -100,7 +100,7 @@ fn differs<T: PartialEq + std::fmt::Display>(
 ) -> Result<()> {
     match asked {
         Some(asked) if asked != cluster => {
-            Err(Error::new(Kind::InvalidArgument, "the cluster was founded with another setting")
+            Err(Error::new(Kind::InvalidArgument, "the setting differs from the cluster's, which is fixed at bootstrap; use the cluster's value")
                 .with("setting", name)
                 .with("asked", asked)
                 .with("cluster", cluster))

@@ -1,9 +1,9 @@
-//! What a user may configure: plain structs, every field with its default and unit, validated once
-//! at the door.
+//! Configuration structs. Each field documents its default and unit, and is validated once, on
+//! entry.
 //!
-//! What holds for the whole cluster and is fixed at its founding stands in [`ClusterConfig`], and what may be
-//! changed while it runs in [`Tuning`]; what each node may have its own way stands in [`NodeConfig`], with how
-//! much it may store in [`StorageConfig`].
+//! - `cluster`: [`ClusterConfig`], cluster-wide and fixed at bootstrap.
+//! - `tuning`: [`Tuning`], cluster-wide and adjustable at run time.
+//! - `node`: [`NodeConfig`], per node, which includes `storage` ([`StorageConfig`]) and `timers`.
 
 mod cluster;
 mod node;

@@ -1,4 +1,4 @@
-//! What one node is started with.
+//! A node's start-up options and their validation.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,30 +14,29 @@ use crate::types::limits::Limits;
 /// The options of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Where to listen, `host:port` with a numeric host; port 0 picks a free one. Default:
+    /// The listen address, `IP:port` or `localhost:port`. Port 0 picks a free port. Default:
     /// `127.0.0.1:0`.
     pub listen: String,
-    /// What others are told to dial, `host:port`. Default: the address listened on.
+    /// The `host:port` that other nodes and clients connect to. Default: the listen address.
     pub advertise: Option<String>,
-    /// The directory that holds the node's identity, log and state. Default: none, the node keeps
-    /// everything in memory and is forgotten with its process.
+    /// The directory for the node's identity, log and state. Default: none, which keeps everything
+    /// in memory until the node stops.
     pub data_dir: Option<PathBuf>,
-    /// Addresses of members, any of which is asked to let this node in. Default: none.
+    /// Addresses of members through which to join a cluster. Default: none.
     pub join: Vec<String>,
-    /// Found a cluster although there are addresses to join, if none of them belongs to one.
-    /// Default: false.
+    /// Bootstrap a cluster if no address in `join` belongs to one. Default: false.
     pub bootstrap: bool,
     /// Create a cluster once this many nodes, this one included, are up, every address in `join` answers, and none
     /// belongs to a cluster. Give all nodes the same value and addresses. Overrides `bootstrap`. Default: none.
     pub bootstrap_expect: Option<u16>,
-    /// What the cluster is, or must be. Default: nothing demanded.
+    /// Settings for a new cluster, which an existing cluster must match. Default: all unset.
     pub founding: Founding,
     /// The feature level of a new cluster; a lower one lets older versions join. An existing cluster keeps its own.
     /// Default: the highest that this version supports.
     pub feature_level: Option<FeatureLevel>,
     /// The failure zone (rack, data centre) of this node. Default: none.
     pub zone: Option<String>,
-    /// The node's share of the data against others': 0.01 to 100. Default: 1.
+    /// The node's relative share of the data: 0.01 to 100. Default: 1.
     pub weight: f64,
     /// How long `start` may take to become able to serve. Default: 60 s.
     pub start_timeout: Duration,
@@ -80,7 +79,7 @@ impl NodeConfig {
         if listen.ip().is_unspecified() && self.advertise.is_none() {
             return Err(Error::new(
                 Kind::InvalidArgument,
-                "a node that listens on every address must be told which one others are to dial",
+                "the listen address is a wildcard; set advertise to an address that other nodes can reach",
             )
             .with("listen", &self.listen)
             .with("missing", "advertise"));
@@ -114,7 +113,7 @@ impl NodeConfig {
     /// The address to listen on.
     ///
     /// # Errors
-    /// `InvalidArgument` if it is not `host:port` with a numeric host.
+    /// `InvalidArgument` unless it is `IP:port` or `localhost:port`.
     pub fn listen_address(&self) -> Result<SocketAddr> {
         let text = self.listen.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
         let text = text.as_deref().unwrap_or(&self.listen);

@@ -1,4 +1,4 @@
-//! How much memory and disk a node may take for what it stores, and how fast it may move it.
+//! A node's limits on memory, disk space and background I/O.
 
 use crate::types::error::{Error, Kind, Result};
 use crate::types::os::cgroup_memory;
@@ -7,29 +7,27 @@ const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 const GIB: u64 = 1024 * MIB;
 
-/// What a node's log and state may take.
+/// Resource limits for a node's log and state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageConfig {
-    /// Bytes of memory for the state. With a data directory: cached blocks, indexes and filters, and
-    /// tables that are not written out yet. Without one: all keys and values, beyond which writes are
-    /// answered `Overloaded`. The log's buffers come on top, up to 192 MiB under load. 16 MiB to 1 TiB.
-    /// Default: 512 MiB,
-    /// or a quarter of the cgroup's memory limit if that is less.
+    /// Bytes of memory for the state. With a data directory this covers the block cache, indexes,
+    /// filters and memtables. Without one it covers all keys and values, and writes beyond it fail
+    /// with `Overloaded`. Log buffers take up to 192 MiB more under load. 16 MiB to 1 TiB. Default:
+    /// 512 MiB, or a quarter of the cgroup's memory limit if that is less.
     pub memory_limit: u64,
-    /// Bytes that the Raft log of all replicas together may take, on disk or in memory. Half of it is
-    /// for entries: beyond that the oldest are dropped, once they are in the state, and a replica that
-    /// still lacks them gets a snapshot instead. The other half is for what cannot be given back at
-    /// once, since files are freed as a whole. A node in memory takes half of its memory limit if that
-    /// is less. 64 MiB to 1 TiB. Default: 1 GiB.
+    /// Bytes for the Raft logs of all replicas, on disk or in memory. Half is for entries: beyond
+    /// that, the oldest applied entries are purged, and a replica that lacks them gets a snapshot.
+    /// The other half allows for segments being freed only as a whole. An in-memory node uses half
+    /// of its memory limit if that is less. 64 MiB to 1 TiB. Default: 1 GiB.
     pub log_budget: u64,
-    /// Bytes of disk held back: when the disk is full, they are what the node clears up with. No more
-    /// than a sixteenth of the file system is taken. 0, or 1 MiB to 1 TiB. Default: 256 MiB.
+    /// Bytes of disk reserved for flushes and compaction when the disk is full, capped at a
+    /// sixteenth of the file system. 0, or 1 MiB to 1 TiB. Default: 256 MiB.
     pub disk_reserve: u64,
-    /// Bytes a second that the node sends of snapshots to other replicas, all of them together. 1 MiB
-    /// to 4 GiB. Default: 16 MiB.
+    /// Rate limit for all outgoing snapshots together, in bytes per second. 1 MiB to 4 GiB.
+    /// Default: 16 MiB.
     pub snapshot_rate: u64,
-    /// Bytes a second that are written to disk in the background, to write out tables and to merge
-    /// files. 1 MiB to 16 GiB. Default: 256 MiB.
+    /// Rate limit for background flushes and compaction, in bytes per second. 1 MiB to 16 GiB.
+    /// Default: 256 MiB.
     pub compaction_rate: u64,
 }
 
@@ -71,15 +69,15 @@ impl StorageConfig {
         Ok(())
     }
 
-    /// What the log keeps of entries before it drops the oldest, in bytes.
+    /// Bytes of log entries to keep before purging the oldest.
     pub fn log_entries(&self, durable: bool) -> u64 {
         let budget =
             if durable { self.log_budget } else { self.log_budget.min(self.memory_limit / 2) };
         budget / 2
     }
 
-    /// The size of one file of the log, in bytes: 4 to 64 MiB. The log is to be made of many, since a file is
-    /// written to again only when nothing in it is needed any more.
+    /// The size of a log segment: 4 to 64 MiB. The log needs many segments, because one is reused
+    /// only when all of its contents are obsolete.
     pub fn log_segment(&self) -> u64 {
         (self.log_budget / 64).clamp(4 * MIB, 64 * MIB)
     }

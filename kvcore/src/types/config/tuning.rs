@@ -1,4 +1,4 @@
-//! What of a cluster may be changed while it runs.
+//! Cluster settings that can be changed at run time.
 
 use std::time::Duration;
 
@@ -9,22 +9,22 @@ use crate::types::error::{Error, Kind, Result};
 const MIB: u64 = 1024 * 1024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// How eagerly a cluster moves replicas; the same on every node, kept by metadata.
+/// Cluster-wide rebalancing settings, stored in the cluster metadata.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Tuning {
-    /// Replicas on their way to one node at a time, 1 to 64. Default: 1.
+    /// Concurrent incoming moves per node, 1 to 64. Default: 1.
     pub moves_per_node: u32,
-    /// Bytes a second that each node sends of replicas, 1 MiB to just below 4 GiB; a node whose own
-    /// `snapshot_rate` is lower keeps to that. 0: each node's own. Default: 0.
+    /// Per-node rate limit for outgoing moves, in bytes per second: 1 MiB to just below 4 GiB. A
+    /// node's `snapshot_rate` applies if it is lower, or if this is 0. Default: 0.
     pub move_rate: u64,
-    /// Whether no more moves are to begin; those under way are finished. Default: false.
+    /// Whether new moves are paused. Moves in progress still finish. Default: false.
     pub paused: bool,
-    /// Milliseconds without a link after which a node counts as dead, and its replicas are made anew on
-    /// others; a second to a day. Default: 300,000, five minutes.
+    /// Milliseconds after which an unreachable node is marked dead and its replicas are rebuilt
+    /// elsewhere: one second to one day. Default: 300,000 (five minutes).
     pub dead_node_timeout_ms: u64,
-    /// When so many of the members that were alive cannot be reached at once, none of them is taken for
-    /// dead: more likely it is the network. In thousandths, 1 to 1001; 1001 is never. Default: 500. In JSON
-    /// it is `max_dead_fraction`, 0.5.
+    /// If this fraction of the live members is unreachable at once, none is marked dead, because a
+    /// network failure is more likely. In thousandths, 1 to 1001; 1001 disables the check. Default:
+    /// 500. In JSON it is `max_dead_fraction`, 0.5.
     #[serde(rename = "max_dead_fraction", alias = "max_dead_milli", with = "thousandths")]
     pub max_dead_milli: u32,
 }
@@ -41,7 +41,7 @@ impl Default for Tuning {
     }
 }
 
-/// A change of some of it; what is None stays.
+/// A partial update of [`Tuning`]. Fields that are `None` keep their value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Retune {
     /// See [`Tuning::moves_per_node`].
@@ -57,7 +57,7 @@ pub struct Retune {
 }
 
 impl Tuning {
-    /// The same with some of it changed.
+    /// Returns these settings with the update applied.
     ///
     /// # Errors
     /// `InvalidArgument` naming the setting, its value and what it may be.
@@ -93,7 +93,7 @@ impl Tuning {
         Duration::from_millis(self.dead_node_timeout_ms)
     }
 
-    /// Whether so many of so many may be taken for dead at once.
+    /// Whether `silent` of `alive` members may be marked dead at once.
     pub fn believes(&self, silent: usize, alive: usize) -> bool {
         silent as u64 * 1000 < u64::from(self.max_dead_milli) * alive as u64
     }
