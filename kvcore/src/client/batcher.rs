@@ -1,8 +1,8 @@
-//! Puts that share a call.
+//! Batches concurrent puts to one partition into one request.
 //!
-//! What a call costs, here and on three nodes, is much the same whatever is in it. So only one is under way to a
-//! partition at a time: puts that come meanwhile gather, and go together as one batch. A put that comes alone goes at
-//! once, and none waits for long: a call that hangs holds up nobody else.
+//! A request costs the client and the replicas about the same whatever it carries. Puts that arrive
+//! while one is in flight are therefore sent together in the next. A lone put is sent immediately.
+//! The wait is bounded, so a stalled request does not block later puts.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -193,9 +193,12 @@ impl Drop for Waiting {
     fn drop(&mut self) {
         let Some(answer) = self.answer.take() else { return };
         let error = if std::thread::panicking() {
-            Error::internal("a call that was shared panicked")
+            Error::internal("a batched call panicked")
         } else {
-            Error::new(Kind::Cancelled, "the call ended with the node or client it ran on")
+            Error::new(
+                Kind::Cancelled,
+                "the call was cancelled because its node or client was closed",
+            )
         };
         answer.send(Err(error));
     }

@@ -1,14 +1,15 @@
-//! Floor 3: the verbs, from the caller's side.
+//! Layer 3: the client side of key-value operations.
 //!
-//! A [`Client`] turns each verb into a request and sees it through: it numbers mutations in its
-//! session so that a retry is recognized (`session`), finds who leads the key's partition
-//! (`router`; a client over a node in the same process leaves that to the node), and tries again
-//! until an answer or the deadline comes (`retry`).
+//! - `operations` defines [`Client`], which turns each operation into a request.
+//! - `session` numbers writes so that retries are deduplicated.
+//! - `router` finds a partition's leader. A client of an in-process node leaves routing to that
+//!   node.
+//! - `retry` retries until a response or the deadline.
+//! - `batcher` and `send_window` batch writes within and across partitions.
+//! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions.
 //!
-//! A call of `many` keys is split by partition; a `scan` reads all partitions page by page and merges them.
-//!
-//! An outcome that became unknown on the way stays unknown: once an attempt may have been applied,
-//! only an answer from the partition itself can say otherwise.
+//! Invariant: once an attempt may have been applied, the outcome stays unknown until the partition
+//! itself reports it.
 
 mod batcher;
 mod multi_key;

@@ -1,4 +1,5 @@
-//! Many keys in one call: split by partition, all parts under way at once, one answer for each key.
+//! Multi-key calls: splits the keys by partition, runs the parts concurrently, and returns one
+//! result per key.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -82,8 +83,11 @@ impl Client {
             // Refused values do not count: those of other partitions may still fit.
             let add = |held: usize| Some(held + bytes).filter(|sum| *sum <= limits::ANSWER_BYTES);
             if held.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_err() {
-                let error = Error::new(Kind::TooLarge, "the values are too much for one answer")
-                    .with("limit", limits::ANSWER_BYTES);
+                let error = Error::new(
+                    Kind::TooLarge,
+                    "the values exceed the response size limit; request fewer keys",
+                )
+                .with("limit", limits::ANSWER_BYTES);
                 return all(answers, keys.len(), &error);
             }
             keys.drain(..values.len());

@@ -1,4 +1,4 @@
-//! The verbs.
+//! The client and its single-key operations: validation, routing and retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,9 +66,12 @@ pub struct Attempt {
 impl Attempt {
     pub(super) fn check(&self) -> Result<()> {
         if self.session.0 == 0 || self.sequence == 0 {
-            return Err(Error::new(Kind::InvalidArgument, "sessions and sequences begin at 1")
-                .with("session", self.session)
-                .with("sequence", self.sequence));
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "session and sequence must be at least 1",
+            )
+            .with("session", self.session)
+            .with("sequence", self.sequence));
         }
         Ok(())
     }
@@ -252,10 +255,9 @@ impl Client {
             }
             let routes: message::Routes =
                 self.ask(message::Route {}.into(), timeout).await?.try_into()?;
-            u16::try_from(routes.partitions)
-                .ok()
-                .filter(|partitions| *partitions > 0)
-                .ok_or_else(|| Error::new(Kind::Unavailable, "the node belongs to no cluster yet"))
+            u16::try_from(routes.partitions).ok().filter(|partitions| *partitions > 0).ok_or_else(
+                || Error::new(Kind::Unavailable, "the node has not joined a cluster yet"),
+            )
         });
         partitions.await.copied()
     }
@@ -462,5 +464,5 @@ pub fn revision(outcome: Outcome) -> Result<Revision> {
 }
 
 pub(super) fn unexpected() -> Error {
-    Error::internal("a request was answered with something else")
+    Error::internal("unexpected reply type for the request")
 }

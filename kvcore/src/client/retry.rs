@@ -1,4 +1,7 @@
-//! Trying again until an answer or the deadline comes.
+//! Retries with exponential backoff until success, a permanent error or the deadline.
+//!
+//! If any attempt may have been applied, the final error says so, unless the partition itself
+//! rejected the command.
 
 use std::time::Duration;
 
@@ -61,7 +64,9 @@ where
         }
         let delay = delays.next().unwrap_or(ATTEMPT);
         if Instant::now() + delay + LEAST >= deadline {
-            return Err(honest(error.with("timeout_ms", timeout.as_millis()), maybe_applied));
+            // Report the caller's timeout, not that of the last attempt.
+            let error = error.with_replaced("timeout_ms", timeout.as_millis());
+            return Err(honest(error, maybe_applied));
         }
         tokio::time::sleep(delay).await;
     }
@@ -176,6 +181,15 @@ mod tests {
         let error = outcomes(&[Some(Kind::StorageFull); 10_000]).await.unwrap_err();
         assert_eq!(error.kind(), Kind::StorageFull);
         assert!(began.elapsed() >= FULL && began.elapsed() < FULL * 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_callers_timeout_is_reported() {
+        let attempt = |_| async {
+            Err::<(), _>(Error::new(Kind::Timeout, "no").with("timeout_ms", 7).with("node", 1))
+        };
+        let error = until(Duration::from_secs(5), 1, attempt).await.unwrap_err();
+        assert_eq!(error.to_string(), "no node=`1` timeout_ms=`5000`");
     }
 
     #[tokio::test(start_paused = true)]

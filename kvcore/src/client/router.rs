@@ -1,7 +1,8 @@
-//! A thin client's picture of the cluster: who leads what, and where they are.
+//! A thin client's routing table: partition leaders and node addresses.
 //!
-//! The picture may be old: any node passes on what it is asked, so a wrong guess costs a hop, never a
-//! wrong answer. It is taken anew when an answer tells of a newer epoch, and after a failure.
+//! The table may be stale. Any node forwards requests, so a stale route costs a hop but never gives
+//! a wrong result. The table is refreshed after a failure, and when a response carries a newer
+//! epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ impl Router {
                 Kind::WrongCluster => return error,
                 kind => kind,
             };
-            Error::new(kind, "no endpoint answers")
+            Error::new(kind, "no endpoint answers; check the addresses and that a node is running")
                 .with("endpoints", router.0.endpoints.join(","))
                 .because(error)
         })?;
@@ -195,7 +196,7 @@ impl Router {
         let router = self.clone();
         tokio::spawn(async move {
             if let Err(error) = router.look(REFRESH).await {
-                tracing::debug!(%error, "routes cannot be refreshed");
+                tracing::debug!(%error, "cannot refresh the routing table");
             }
             // With many callers waiting for a partition that nobody leads, this is asked for all the time.
             tokio::time::sleep(PAUSE).await;
@@ -211,11 +212,11 @@ impl Router {
             .into_iter()
             .map(|peer| peer.call(request::Body::Route(message::Route {}), timeout))
             .collect();
-        let mut last = Error::new(Kind::Unavailable, "there is nobody to ask");
+        let mut last = Error::new(Kind::Unavailable, "no node address is known");
         while let Some(answer) = answers.next().await {
             let taken = answer.and_then(|reply| match reply {
                 reply::Body::Routes(routes) => self.take(routes),
-                _ => Err(Error::internal("routes were answered with something else")),
+                _ => Err(Error::internal("unexpected reply type for a routing request")),
             });
             match taken {
                 Ok(()) => return Ok(()),
@@ -232,7 +233,7 @@ impl Router {
             self.0.pool.address_peer(endpoint).call(message::Route {}.into(), timeout)
         };
         let mut answers: FuturesUnordered<_> = endpoints.iter().map(ask).collect();
-        let mut found = Err(Error::new(Kind::Unavailable, "there is nobody to ask"));
+        let mut found = Err(Error::new(Kind::Unavailable, "no node address is known"));
         // Until one endpoint has answered, the calls' own timeouts end the wait.
         let (mut deadline, mut agreeing) = (Instant::now() + timeout + COMPARE, 0);
         while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, answers.next()).await {
@@ -257,11 +258,12 @@ impl Router {
     }
 
     fn take(&self, routes: message::Routes) -> Result<()> {
-        let cluster = convert::cluster_id(&routes.cluster)?
-            .ok_or_else(|| Error::new(Kind::Unavailable, "the node belongs to no cluster yet"))?;
+        let cluster = convert::cluster_id(&routes.cluster)?.ok_or_else(|| {
+            Error::new(Kind::Unavailable, "the node has not joined a cluster yet")
+        })?;
         let partitions = u16::try_from(routes.partitions).unwrap_or(0);
         if !partitions.is_power_of_two() {
-            return Err(Error::internal("routes with an impossible number of partitions")
+            return Err(Error::internal("the routing table has an invalid partition count")
                 .with("partitions", routes.partitions));
         }
         let mut picture = self.0.picture.write();
@@ -271,9 +273,12 @@ impl Router {
                 .with("expected", picture.cluster));
         }
         if routes.epoch < picture.epoch {
-            return Err(Error::new(Kind::Unavailable, "the node's picture is older than ours")
-                .with("epoch", routes.epoch)
-                .with("known", picture.epoch));
+            return Err(Error::new(
+                Kind::Unavailable,
+                "the node's routing table is older than the client's",
+            )
+            .with("epoch", routes.epoch)
+            .with("known", picture.epoch));
         }
         for member in &routes.members {
             self.0.pool.set_address(NodeId(member.node), &member.address);

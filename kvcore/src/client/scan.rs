@@ -1,13 +1,13 @@
-//! All keys of a range, in their order, out of all partitions.
+//! Ordered range scans across all partitions.
 //!
-//! A partition holds its keys in order, and any key can lie in any of them; so each is read page by page, and
-//! the pages are merged. A page is of one moment of its partition; the next one begins behind its last key,
-//! wherever the partition is led by then, so nothing comes twice and nothing that was there all along is left
-//! out. What waits here to be merged is bounded, so nobody reads on faster than the caller takes.
+//! Keys are hashed to partitions and sorted within each, so a scan merges pages from all of them.
+//! Each page is a point-in-time view of its partition. The next page starts after its last key,
+//! even if the leader has changed, so no key is repeated and none that existed throughout is
+//! missed. Buffers are bounded, which gives backpressure.
 //!
-//! The merge needs a pair of each partition before it can tell which comes first. Were they all large, that would be
-//! as many large values as there are partitions. So a value that is larger than a page is left out of it, and fetched
-//! when its turn has come: as it is by then, or not at all if its key is gone.
+//! The merge needs one pair from every partition. To avoid holding one large value per partition, a
+//! value larger than a page is omitted and fetched when the merge reaches its key. The scan returns
+//! the value at that time, or skips the key if it was deleted.
 
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
@@ -164,7 +164,7 @@ impl Scan {
             tokio::time::timeout_at(asked + self.query.timeout.min(LONGEST), self.fill(asked))
                 .await;
         filled.map_err(|_| {
-            Error::new(Kind::Timeout, "a page of the scan did not come in time")
+            Error::new(Kind::Timeout, "timed out waiting for a page of the scan")
                 .with("timeout_ms", self.query.timeout.as_millis())
         })??;
         Ok(self.merge())

@@ -1,9 +1,9 @@
-//! Calls that leave together.
+//! A send window that aligns requests across partitions.
 //!
-//! What costs nodes most they share between all that they have to do at one moment: a sync of the disk, a packet to another
-//! node, the waking of a thread. Calls that leave at different times have each of it done for them alone. So where
-//! many are under way, the next ones wait until those are back, and leave together: a convoy. Few leave as they come, and
-//! none waits for long: a call that hangs holds up nobody else.
+//! Requests that reach a node together share its disk syncs, packets and thread wake-ups. When many
+//! are in flight, new ones therefore wait for those to complete and are then sent together. Under
+//! light load they are sent immediately. The wait is bounded, so a stalled request does not block
+//! others.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! A client's identity for exactly-once writes.
+//! Client sessions for exactly-once writes.
 //!
-//! A command carries a deadline in its partition's log time. As a rule that is what the calendar here says. Where it is
-//! not, because a calendar is wrong or a leader's once was, the partition refuses the command and says what time it is:
-//! if nothing of the call can have been applied by then, it is made again with a deadline that fits.
+//! A command carries a deadline in its partition's log time, which normally matches the local wall
+//! clock. If a wall clock is wrong, or an earlier leader's was, the partition rejects the command
+//! and returns its log time. The client then retries with a corrected deadline, but only if no
+//! attempt can have been applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
