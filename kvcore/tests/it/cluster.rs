@@ -1,4 +1,4 @@
-//! A few nodes in this process, for the other modules.
+//! Test fixture: a cluster of in-process nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

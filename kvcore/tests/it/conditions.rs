@@ -1,4 +1,4 @@
-//! Optimistic concurrency control, through the door for programs.
+//! Tests of conditional writes through the public API.
 
 use bytes::Bytes;
 use kvcore::api::{CallOptions, Client, ClientOptions, Kind};
@@ -25,6 +25,10 @@ fn a_condition_is_kept_at_every_node_and_says_what_holds() {
         let first = put(client, if_absent()).unwrap();
         let conflict = put(other, if_absent()).unwrap_err();
         assert_eq!((conflict.kind(), conflict.revision()), (Kind::Conflict, Some(first)));
+        assert_eq!(
+            conflict.to_string(),
+            format!("the condition failed: the key exists with revision=`{first}`")
+        );
         let second = put(other, if_revision(first)).unwrap();
         let conflict = put(client, if_revision(first)).unwrap_err();
         assert_eq!((conflict.kind(), conflict.revision()), (Kind::Conflict, Some(second)));
@@ -33,6 +37,8 @@ fn a_condition_is_kept_at_every_node_and_says_what_holds() {
         assert_eq!(delete(if_revision(first)).unwrap_err().kind(), Kind::Conflict);
         assert!(delete(if_revision(second)).unwrap());
         assert!(!delete(if_revision(0)).unwrap());
+        let absent = put(client, if_revision(second)).unwrap_err();
+        assert!(absent.message().contains("the key does not exist"), "{absent}");
         let both = CallOptions { if_absent: true, ..if_revision(1) };
         assert_eq!(put(client, both).unwrap_err().kind(), Kind::InvalidArgument);
     }

@@ -1,6 +1,8 @@
-//! The kinds of the error table, each met through the door for programs. `StorageFull` needs a disk that is full: a
-//! story of whole clusters has it. `Forked` needs a fork: Python's and C's tests. `Unsupported` and `SessionExpired` are
-//! met by plain calls, which say more than this door lets anybody say.
+//! Triggers each error kind through the public API.
+//!
+//! Some kinds are tested elsewhere: `StorageFull` in the cluster tests, `Forked` in the Python and
+//! C tests, and `Unsupported` and `SessionExpired` with public RPCs, which can express requests
+//! that this API cannot.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;

@@ -1,4 +1,4 @@
-//! Nodes in memory that are full.
+//! Tests of in-memory nodes at their memory limit.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Nodes that are opened, closed and given up, again and again, in one process.
+//! Repeatedly starts, closes and cancels nodes in one process, and checks for leaks.
 
 // All of this is test code: whatever goes wrong here is a failed test.
 

@@ -1,4 +1,4 @@
-//! Many keys in one call, and ranges of them.
+//! Tests of multi-key calls and range scans.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

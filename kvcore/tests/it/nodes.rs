@@ -1,4 +1,4 @@
-//! Three nodes in one process: the verbs, load, and a node that goes while others work.
+//! Tests of three in-process nodes: basic operations, load, and stopping a node under load.
 
 // All of this is test code: whatever goes wrong here is a failed test.
 

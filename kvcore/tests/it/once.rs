@@ -1,4 +1,4 @@
-//! A write whose answer is lost is applied once.
+//! Tests that a write is applied exactly once when its response is lost.
 
 // All of this is test code: whatever goes wrong here is a failed test.
 

@@ -1,5 +1,5 @@
-//! Plain gRPC calls, made as a program makes them that was never told what there is: it asks the server, and builds
-//! its messages from the answer.
+//! Tests of the public gRPC services, with a client that builds its messages from server
+//! reflection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What programs in other languages were built against stays as it was.
+//! Tests that the public protobuf schema stays backward compatible.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! A message between replicas reaches the replica that it names, or nobody.
+//! Tests that a Raft message is delivered only to the replica id that it names.
 
 // All of this is test code: whatever goes wrong here is a failed test.
 

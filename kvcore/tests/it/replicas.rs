@@ -1,4 +1,4 @@
-//! Reads by replicas that do not lead.
+//! Tests of follower reads.
 
 use std::time::Duration;
 
