@@ -43,15 +43,15 @@ CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-ve
 	test-polyglot conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
-help: ## this list
+help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## install what the machine lacks (Debian packages); SKIP_SETUP=1 leaves it out
+setup: ## install missing Debian packages; SKIP_SETUP=1 skips this
 	@$(if $(SKIP_SETUP),:,scripts/setup.sh)
 
 ## --- building -----------------------------------------------------------------------------------
 
-build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) .venv/.wheel ## binary, C library and Python wheel, into dist/ and .venv
+build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) .venv/.wheel ## build the binary, C library and Python wheel into dist/ and .venv
 	@printf 'built: %s\n' $(BINARY) dist/lib/libdistkv.so dist/include/distkv.h dist/python/*.whl
 
 # One call for both packages, so that what they share is compiled once. A copy that would change
@@ -70,7 +70,7 @@ compile-native:
 	install -C -m 755 $$out/libdistkv.so dist/lib/$(SHARED); \
 	install -C -m 644 $$out/libdistkv.a dist/lib/libdistkv.a
 
-trained: setup ## `make build` for speed: first nodes show the compiler what they do most (15 more minutes)
+trained: setup ## `make build` with profile-guided optimization (15 more minutes)
 	scripts/train.sh $(COUNTS)
 	@$(SUBMAKE) build
 
@@ -123,7 +123,7 @@ $(JAR): $(UNIFFI) $(call sources,bindings/uniffi/kotlin)
 	mvn --batch-mode --quiet -f bindings/uniffi/kotlin package -DskipTests
 	@install -m 644 dist/kotlin/target/distkv.jar $@
 
-kotlin: $(JAR) ## the Kotlin package, with all it needs, into dist/kotlin/lib
+kotlin: $(JAR) ## build the Kotlin package and its dependencies into dist/kotlin/lib
 
 HAS_KOTLIN := { command -v javac && command -v mvn; } >/dev/null
 kotlin-if-available: $(UNIFFI)
@@ -141,9 +141,9 @@ $(SWIFT): $(UNIFFI) $(call sources,bindings/uniffi/swift)
 	@install -C -m 755 $(UNIFFI) $@
 	@touch $@
 
-swift: $(SWIFT) ## the Swift package, with its native library, into dist/swift/distkv
+swift: $(SWIFT) ## build the Swift package and its native library into dist/swift/distkv
 
-demo: build ## start a small cluster here, kill a node, lose nothing
+demo: build ## start a local cluster, kill a node and verify that no data is lost
 	.venv/bin/python examples/python/demo.py
 
 # Not there as long as a language is missing, so that the next `make` looks again.
@@ -151,7 +151,7 @@ POLYGLOT := dist/polyglot/.built
 $(POLYGLOT): $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(UNIFFI) scripts/polyglot.sh $(call sources,bindings/uniffi examples/polyglot)
 	scripts/polyglot.sh
 
-polyglot-demo: build $(POLYGLOT) ## one cluster of a Python, a C++, a Kotlin and a Swift program, which share out jobs
+polyglot-demo: build $(POLYGLOT) ## run Python, C++, Kotlin and Swift programs that share jobs in one cluster
 	.venv/bin/python examples/polyglot/polyglot.py
 
 install: SHARE = $(DESTDIR)$(PREFIX)/share
@@ -175,7 +175,7 @@ install: ## copy dist/ to $(DESTDIR)$(PREFIX), with the manual and completions; 
 	$(BINARY) completion fish >$(SHARE)/fish/vendor_completions.d/distkv.fish
 	@echo 'For Python: pip install dist/python/*.whl'
 
-## --- proving ------------------------------------------------------------------------------------
+## --- testing ------------------------------------------------------------------------------------
 
 # Everything is built first, so that no compiler competes with a cluster's timers. The simulation has its own clock.
 AT_ONCE = $(SUBMAKE) PARALLEL=1 --jobs --output-sync=target
@@ -230,7 +230,7 @@ test-python: build
 test-fixture: build
 	$(PYTEST) tests/compat/test_fixture.py
 
-compat: build kotlin-if-available $(SWIFT) ## the released version's programs, clients and data against this one
+compat: build kotlin-if-available $(SWIFT) ## test the released version's programs, clients and data against this version
 	$(PYTEST) tests/compat
 	@$(SUBMAKE) upgrade FROM=468ad0c
 
@@ -269,36 +269,36 @@ conformance: build $(UNIFFI) $(CONFORMANCE) ## replay the same scripts in every 
 
 # The rounds; `make test-full` has a few of them.
 kill: ROUNDS ?= 200
-kill: $(BINARY) ## kill nodes at random moments of a load, look for losses: ROUNDS=200 SEED=n, POWER=1 for power failures
+kill: $(BINARY) ## kill nodes at random under load and check for lost writes: ROUNDS=200 SEED=n, POWER=1 for power failures
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) POWER=$(POWER) \
 		$(TESTS) --test it -- kill:: --include-ignored --nocapture
 
 moves: ROUNDS ?= 50
-moves: $(BINARY) ## kill nodes in the middle of moves while others come and leave: ROUNDS=50 SEED=n
+moves: $(BINARY) ## kill nodes during replica moves while others join and leave: ROUNDS=50 SEED=n
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" ROUNDS=$(ROUNDS) SEED=$(SEED) \
 		$(TESTS) --test it -- moves:: --include-ignored --nocapture
 
 soak: MINUTES ?= 60
-soak: $(BINARY) ## three nodes under load and all kinds of trouble, for long: nothing is lost, and nothing grows: MINUTES=60 SEED=n
+soak: $(BINARY) ## run three nodes under load and faults, checking for data loss and leaks: MINUTES=60 SEED=n
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" MINUTES=$(MINUTES) SEED=$(SEED) \
 		$(TESTS) --test it -- soak:: --include-ignored --nocapture
 
 # The newest tag, or the commit before this one.
 upgrade: FROM ?= $(shell git describe --tags --abbrev=0 HEAD~1 2>/dev/null || git rev-parse HEAD~1)
-upgrade: $(BINARY) ## an older version and this one in one cluster, nodes replaced one by one, there and back: FROM=commit, or a program
+upgrade: $(BINARY) ## test a rolling upgrade and rollback: FROM=commit or path of the older binary
 	older=$$(scripts/older.sh "$(FROM)"); \
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test it -- upgrade:: --include-ignored --nocapture
 
 sim: SEEDS ?= 100
-sim: setup ## simulate clusters and all that can go wrong with them: SEEDS=n FIRST=n; SEED=n tells one again, STEPS=file writes down its steps, PLANT=bug has a bug to be found, MIXED=1 varies the election timeouts
+sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, PLANT=bug injects a bug, MIXED=1 varies the election timeouts
 	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
 fuzz: TARGET ?= abi config keys log records wire
-fuzz: setup ## look for bytes from strangers or from disk that break something: MINUTES=n for each target, TARGET=name for one
+fuzz: setup ## fuzz untrusted input and on-disk formats: MINUTES=n per target, TARGET=name for one target
 	scripts/fuzz.sh $(MINUTES) $(TARGET)
 
-races: setup ## look for undefined behaviour in the C ABI, and for data races in the core; wants a nightly Rust
+races: setup ## check the C ABI for undefined behaviour and the core for data races; needs nightly Rust
 	scripts/races.sh
 
 # What `measure` runs says whether what is promised holds, on this machine, and fails if it does not.
@@ -323,7 +323,7 @@ bench-quick: $(BINARY) ## a short comparison that publishes nothing (3 minutes);
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	@touch $@
 
-measure: $(BINARY) ## measure what is promised: the log, what a node takes, a node that catches up, nodes that come, leave and die, scans, callers beside too much, nodes that do nothing, first writes (30 minutes)
+measure: $(BINARY) ## check the performance targets: WAL, resource usage, catch-up, rebalancing, failover, scans, overload, idle CPU, startup (30 minutes)
 	$(BENCH) log
 	$(BENCH) overwrites
 	$(BENCH) catch-up
@@ -334,7 +334,7 @@ measure: $(BINARY) ## measure what is promised: the log, what a node takes, a no
 	$(BENCH) idle
 	$(BENCH) opening
 
-measure-quick: $(BINARY) ## the same in eight minutes, over less data
+measure-quick: $(BINARY) ## `make measure` with less data (8 minutes)
 	$(BENCH) log -- --seconds 1
 	$(BENCH) overwrites -- --written 1024 --held 256
 	$(BENCH) catch-up -- --held 128 --usual 5
@@ -345,17 +345,17 @@ measure-quick: $(BINARY) ## the same in eight minutes, over less data
 	$(BENCH) idle -- --partitions 64 --seconds 10
 	$(BENCH) opening -- --held 128
 
-profile: $(BINARY) ## where the time of a put and a get goes: what one waits for, and flame graphs in dist/profile; wants Linux's perf
+profile: $(BINARY) ## profile put and get: latency per stage, and flame graphs in dist/profile; needs Linux perf
 	export DISTKV_LOG=off,stages=trace; $(BENCH) profile -- stages
 	$(BENCH) profile -- flames
 
-bench-bindings: build ## what a call costs in each language over the same call in Rust: LANGUAGES="C Python"
+bench-bindings: build ## measure each binding's call overhead relative to Rust: LANGUAGES="C Python"
 	$(BENCH) bindings -- $(LANGUAGES)
 
-placement: setup ## what placement and metadata cost for 10 to 1,000 nodes
+placement: setup ## compute placement and metadata costs for 10 to 1,000 nodes
 	$(BENCH) placement
 
-check: setup .venv/.tools ## format, lints, rustdoc, lock file, header, licences; writes no source
+check: setup .venv/.tools ## check formatting, lints, rustdoc, lock file, header and licences; modifies no source
 	cargo metadata --locked --format-version 1 >/dev/null
 	cargo fmt --all --check
 	$(ENV) cargo clippy --workspace --all-targets --locked --keep-going -- -D warnings
@@ -366,17 +366,17 @@ check: setup .venv/.tools ## format, lints, rustdoc, lock file, header, licences
 	if [ -n "$$deny" ]; then $$deny --locked check --hide-inclusion-graph licenses bans sources; \
 	else echo 'check: licences not checked: there is no prebuilt cargo-deny for this machine, and building one takes long (`cargo install cargo-deny` to have it)'; fi
 
-## --- changing -----------------------------------------------------------------------------------
+## --- maintenance --------------------------------------------------------------------------------
 
-fix: setup header ## format the code and write the C header anew
+fix: setup header ## format the code and regenerate the C header
 	cargo fmt --all
 
-reference: setup ## write docs/cli.md from what the program says of itself
+reference: setup ## regenerate docs/cli.md from the --help text
 	$(ENV) WRITE_REFERENCE=1 $(TESTS) -p distkv-standalone --lib the_reference
 
-header: setup ## write include/distkv.h and its reference from bindings/c
+header: setup ## regenerate include/distkv.h and docs/c-reference.md from bindings/c
 	$(ENV) cargo run --quiet --locked -p xtask -- header
 
-clean: ## remove all build results; RocksDB in the user's cache stays
+clean: ## remove build outputs, except RocksDB in the user's cache
 	rm -rf dist .venv "$${DISTKV_CACHE:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv}/products"
 	CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv/target}" cargo clean

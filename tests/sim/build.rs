@@ -1,4 +1,4 @@
-//! Has the functions that stand in front of libc's be found by those who look for them by name.
+//! Exports the libc overrides so that dynamic symbol lookup finds them.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -1,7 +1,7 @@
-//! Tasks of this repository that want a program rather than a script: `cargo run -p xtask -- TASK`.
+//! Repository tasks: `cargo run -p xtask -- TASK`.
 //!
-//! There is one: `header [--check]` writes `include/distkv.h` from the Rust code of the C binding, and
-//! `docs/c-reference.md` from that, or says whether the committed ones are what it would write.
+//! `header` generates `include/distkv.h` from the C binding, and `docs/c-reference.md` from the header. `header
+//! --check` fails if the committed files are out of date.
 
 mod header;
 mod reference;

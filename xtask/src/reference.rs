@@ -1,11 +1,11 @@
-//! The reference of the C ABI: what the header says, as a page to read and to link to.
+//! Renders the C header as a Markdown reference.
 //!
-//! The header is the only source. It has one shape, that of `header`: a comment, then what it is about.
+//! The header is the only input. The parser expects each declaration to follow its doc comment.
 
 const HEAD: &str = "\
-# The C interface, function by function
+# C API reference
 
-Made from `include/distkv.h` by `make header`; do not edit. [c.md](c.md) is the way in.
+Generated from `include/distkv.h` by `make header`; do not edit. See [c.md](c.md) for an introduction.
 ";
 
 /// What a comment of the header is about.

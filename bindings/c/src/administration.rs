@@ -1,4 +1,4 @@
-//! What a client asks of a cluster as a whole.
+//! Exports for cluster administration: status, membership, rebalancing and upgrades.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
@@ -14,10 +14,10 @@ use crate::handles::Out;
 use crate::options::distkv_options;
 use crate::{bytes, guard, handles};
 
-/// What the node that answers knows of itself and its cluster: a JSON object {"node", "cluster", "address", "version",
-/// "epoch", "partitions", "replication_factor", "replicas", "leaders", "leaderless", "lagging", "moves",
-/// "under_replicated", "durable", "damaged", "full", "leaving", "metadata_leader", "stuck", ..}; later versions may add
-/// to it.
+/// Returns the status of the responding node and its cluster as a JSON object {"node", "cluster", "address",
+/// "version", "epoch", "partitions", "replication_factor", "replicas", "leaders", "leaderless", "lagging",
+/// "moves", "under_replicated", "durable", "damaged", "full", "leaving", "metadata_leader", "stuck", ..}; later
+/// versions may add fields.
 ///
 /// @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.
@@ -31,9 +31,9 @@ pub extern "C" fn distkv_client_status_json(
     report(json, || Ok(distkv_client::get(client)?.status()))
 }
 
-/// Begins distkv_client_status_json and returns at once.
+/// Asynchronous form of distkv_client_status_json.
 ///
-/// @return A future, never NULL; distkv_future_get_json has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_status_json_async(
     client: *const distkv_client,
@@ -41,8 +41,9 @@ pub extern "C" fn distkv_client_status_json_async(
     distkv_future::begin(|| Ok(distkv_client::get(client)?.status()), write)
 }
 
-/// The members of the cluster, as the node that answers sees them: a JSON array of {"id", "address", "state", "weight",
-/// "zone", "replicas", "leaders"}, where the state is "up", "down", "leaving" or "dead"; later versions may add to it.
+/// Returns the cluster members, as seen by the responding node, as a JSON array of {"id", "address", "state",
+/// "weight", "zone", "replicas", "leaders"}, where the state is "up", "down", "leaving" or "dead"; later
+/// versions may add fields.
 ///
 /// @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.
@@ -55,9 +56,9 @@ pub extern "C" fn distkv_client_members_json(
     report(json, || Ok(distkv_client::get(client)?.members()))
 }
 
-/// Begins distkv_client_members_json and returns at once.
+/// Asynchronous form of distkv_client_members_json.
 ///
-/// @return A future, never NULL; distkv_future_get_json has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_members_json_async(
     client: *const distkv_client,
@@ -65,15 +66,15 @@ pub extern "C" fn distkv_client_members_json_async(
     distkv_future::begin(|| Ok(distkv_client::get(client)?.members()), write)
 }
 
-/// Who holds and leads how much, and the moves under way, as the node that answers sees it: a JSON
-/// object {"epoch", "partitions", "replication_factor", "nodes": [{"id", "address", "state", "weight",
-/// "zone", "replicas", "leaders", "bytes", "target"}], "moves": [{"partition", "from", "to", "bytes",
-/// "sent"}], "tuning"}; later versions may add to it.
+/// Returns replicas and leaders per node and the moves in progress, as seen by the responding node, as a JSON
+/// object {"epoch", "partitions", "replication_factor", "nodes": [{"id", "address", "state", "weight", "zone",
+/// "replicas", "leaders", "bytes", "target"}], "moves": [{"partition", "from", "to", "bytes", "sent"}],
+/// "tuning"}; later versions may add fields.
 ///
 /// @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_UNAVAILABLE, DISTKV_CLOSED, DISTKV_FORKED,
-/// DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_UNSUPPORTED (the node is of an older version),
+/// DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_UNSUPPORTED (the node runs an older version),
 /// DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_ring_json(
@@ -83,9 +84,9 @@ pub extern "C" fn distkv_client_ring_json(
     report(json, || Ok(distkv_client::get(client)?.ring()))
 }
 
-/// Begins distkv_client_ring_json and returns at once.
+/// Asynchronous form of distkv_client_ring_json.
 ///
-/// @return A future, never NULL; distkv_future_get_json has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_ring_json_async(
     client: *const distkv_client,
@@ -93,21 +94,20 @@ pub extern "C" fn distkv_client_ring_json_async(
     distkv_future::begin(|| Ok(distkv_client::get(client)?.ring()), write)
 }
 
-/// Which moves are to come; or would be, if nodes came and went. Changes nothing. A JSON object {"epoch",
-/// "moves": [{"partition", "from", "to", "bytes"}], "bytes", "seconds", "nodes": [{"id", "now",
-/// "then"}]}; later versions may add to it. The first newcomer is called "new-1".
+/// Computes the rebalance plan, assuming that the given nodes join and leave. Changes nothing. Returns a JSON
+/// object {"epoch", "moves": [{"partition", "from", "to", "bytes"}], "bytes", "seconds", "nodes": [{"id", "now",
+/// "then"}]}; later versions may add fields. The first added node is called "new-1".
 ///
-/// @param with    The nodes that would come, separated by commas: the weight of each, 0.01 to 100, and if
-///                it is in a zone a colon and the zone, as in "1:rack-2,0.5". A zone with a comma cannot be
-///                asked about. NULL or "": none. Borrowed for the call.
-/// @param without The ids of the members that would leave, separated by commas. NULL or "": none. Borrowed
-///                for the call.
-/// @param options The call's settings (timeout), NULL for the client's. Read during the call only.
+/// @param with    Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
+///                Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
+/// @param without The ids of the members that would leave, separated by commas. NULL or "": none. Borrowed for
+///                the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json    Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///                distkv_bytes_free.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_NOT_FOUND (an id of no member), DISTKV_UNAVAILABLE,
-/// DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED,
-/// DISTKV_UNSUPPORTED, DISTKV_INTERNAL. Thread-safe.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_NOT_FOUND (unknown member id), DISTKV_UNAVAILABLE,
+/// DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_UNSUPPORTED,
+/// DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_plan_json(
     client: *const distkv_client,
@@ -119,9 +119,9 @@ pub extern "C" fn distkv_client_plan_json(
     report(json, || plan(client, with, without, options))
 }
 
-/// Begins distkv_client_plan_json and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_plan_json, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_get_json has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_plan_json_async(
     client: *const distkv_client,
@@ -144,13 +144,13 @@ fn plan(
     Ok(client.plan(with, without, distkv_options::for_call(options)))
 }
 
-/// Has a member leave: its replicas go to others, then it is removed from the cluster. Returns once that
-/// is decided; distkv_client_ring_json shows how far it is. Asking again changes nothing.
+/// Decommissions a member: its replicas move to other nodes, then it is removed. Returns once the request is
+/// committed; distkv_client_ring_json shows progress. Idempotent.
 ///
 /// @param node    The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
-/// @param options The call's settings (timeout), NULL for the client's. Read during the call only.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as nobody left to hold what it holds), DISTKV_NOT_FOUND
-/// (an id of no member), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED,
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as when no node would remain to hold its replicas),
+/// DISTKV_NOT_FOUND (unknown member id), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED,
 /// DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_leave(
@@ -161,9 +161,9 @@ pub extern "C" fn distkv_client_leave(
     guard::call(|| guard::wait(|| leave(client, node, options)))
 }
 
-/// Begins distkv_client_leave and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_leave, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_error says how it went. Thread-safe.
+/// @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_leave_async(
     client: *const distkv_client,
@@ -181,14 +181,13 @@ fn leave(
     Ok(distkv_client::get(client)?.leave(node_id(node)?, distkv_options::for_call(options)))
 }
 
-/// Removes a member that will not come back; others get its replicas. It never becomes a member again
-/// under that id.
+/// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
 ///
 /// @param node    The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
-/// @param force   Whether to remove it although it is up, has the last copy of something, or is needed for
-///                a majority of some partition's replicas; what it alone had is lost then.
-/// @param options The call's settings (timeout), NULL for the client's. Read during the call only.
-/// @return As distkv_client_leave; DISTKV_INVALID_ARGUMENT also for what needs force. Thread-safe.
+/// @param force   Remove it even if it is up, holds the last copy of any data, or is needed for a partition's
+///                quorum. Data that only it holds is lost.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @return As distkv_client_leave; DISTKV_INVALID_ARGUMENT also if the removal requires force. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_remove(
     client: *const distkv_client,
@@ -199,9 +198,9 @@ pub extern "C" fn distkv_client_remove(
     guard::call(|| guard::wait(|| remove(client, node, force, options)))
 }
 
-/// Begins distkv_client_remove and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_remove, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_error says how it went. Thread-safe.
+/// @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_remove_async(
     client: *const distkv_client,
@@ -222,14 +221,14 @@ fn remove(
     Ok(client.remove(node_id(node)?, force, distkv_options::for_call(options)))
 }
 
-/// Has a partition led by another one of the nodes that hold it. Returns once that is decided; the leader
-/// follows within a moment, once the node is up to date.
+/// Transfers a partition's leadership to another replica. Returns once the request is committed; the transfer
+/// follows once the target has caught up.
 ///
 /// @param partition The partition, counted from 0.
 /// @param node      The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
-/// @param options   The call's settings (timeout), NULL for the client's. Read during the call only.
-/// @return As distkv_client_leave; DISTKV_NOT_FOUND if there is no such partition or the node does not
-/// hold it. Thread-safe.
+/// @param options   Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @return As distkv_client_leave; DISTKV_NOT_FOUND if there is no such partition or the node does not hold it.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_transfer(
     client: *const distkv_client,
@@ -240,9 +239,9 @@ pub extern "C" fn distkv_client_transfer(
     guard::call(|| guard::wait(|| transfer(client, partition, node, options)))
 }
 
-/// Begins distkv_client_transfer and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_transfer, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_error says how it went. Thread-safe.
+/// @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_transfer_async(
     client: *const distkv_client,
@@ -269,7 +268,7 @@ fn transfer(
 /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
 /// open the data. Calling it again changes nothing. Since API version 2.
 ///
-/// @param options The call's settings (timeout), NULL for the client's. Read during the call only.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @return NULL; DISTKV_INVALID_ARGUMENT while a member runs an older version, DISTKV_UNAVAILABLE while one is
 /// down. Thread-safe.
 #[unsafe(no_mangle)]
@@ -280,9 +279,9 @@ pub extern "C" fn distkv_client_finalize_upgrade(
     guard::call(|| guard::wait(|| finalize_upgrade(client, options)))
 }
 
-/// Begins distkv_client_finalize_upgrade and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_finalize_upgrade, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_error says how it went. Thread-safe.
+/// @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_finalize_upgrade_async(
     client: *const distkv_client,
@@ -298,16 +297,15 @@ fn finalize_upgrade(
     Ok(distkv_client::get(client)?.finalize_upgrade(distkv_options::for_call(options)))
 }
 
-/// Changes how eagerly the cluster moves replicas and what it takes for dead: whatever of
-/// distkv_options_set_moves_per_node, _move_rate, _paused, _dead_node_timeout_ms and _max_dead_fraction was
-/// set in the options. The rest stays as it is.
+/// Changes the settings for rebalancing and dead node detection: whichever of distkv_options_set_moves_per_node,
+/// _move_rate, _paused, _dead_node_timeout_ms and _max_dead_fraction was set in the options. Other settings are
+/// unchanged.
 ///
-/// @param options What to change, and the call's settings (timeout); NULL changes nothing. Read during the
-///                call only.
-/// @param json    Receives what it is then, a JSON object {"moves_per_node", "move_rate", "paused",
-///                "dead_node_timeout_ms", "max_dead_fraction"} to which later versions may add,
-///                in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free. May be
-///                NULL.
+/// @param options What to change, and the call options (timeout); NULL changes nothing. Read during the call
+///                only.
+/// @param json    Receives the resulting settings, a JSON object {"moves_per_node", "move_rate", "paused",
+///                "dead_node_timeout_ms", "max_dead_fraction"} to which later versions may add fields, in UTF-8
+///                and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free. May be NULL.
 /// @return As distkv_client_leave; DISTKV_INVALID_ARGUMENT for a setting out of range. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_tune(
@@ -326,9 +324,9 @@ pub extern "C" fn distkv_client_tune(
     })
 }
 
-/// Begins distkv_client_tune and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_tune, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_get_json has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_tune_async(
     client: *const distkv_client,
@@ -379,7 +377,7 @@ fn newcomer(text: &str) -> Result<Newcomer> {
         None => (text, None),
     };
     let wrong = || {
-        Error::new(Kind::InvalidArgument, "a newcomer is not WEIGHT or WEIGHT:ZONE")
+        Error::new(Kind::InvalidArgument, "a node to add must be WEIGHT or WEIGHT:ZONE")
             .with("newcomer", text)
     };
     if zone.as_deref() == Some("") {

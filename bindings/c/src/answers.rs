@@ -1,4 +1,4 @@
-//! What a call for many keys came to.
+//! `distkv_answers`: the per-key results of a multi-key call or a scan page.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_int;
@@ -9,9 +9,9 @@ use crate::bytes::distkv_slice;
 use crate::error::distkv_error;
 use crate::{call_options, guard, handles};
 
-/// What a call for many keys came to: one answer for each key or change, or for each pair that a scan found, in their
-/// order, counted from 0. Owned by the caller, who frees it with distkv_answers_free; it depends on no other handle.
-/// May be read from any thread.
+/// The results of a multi-key call: one per key, change or scanned pair, in order and indexed from 0. Owned by
+/// the caller, who frees it with distkv_answers_free; it depends on no other handle. May be read from any
+/// thread.
 pub struct distkv_answers(Vec<Result<Answer>>);
 
 /// One answer.
@@ -31,7 +31,7 @@ impl distkv_answers {
     }
 }
 
-/// How many answers there are: as many as there were keys or changes. 0 if `answers` is NULL. Thread-safe.
+/// Returns the number of results. 0 if `answers` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_len(answers: *const distkv_answers) -> usize {
     guard::answer(0, || {
@@ -39,12 +39,12 @@ pub extern "C" fn distkv_answers_len(answers: *const distkv_answers) -> usize {
     })
 }
 
-/// Whether one of the answers is an error: the one that a call for this key alone would have returned. It is a new
-/// one each time, to be freed with distkv_error_free as any other.
+/// Returns the error of one result, as the single-key call would report it. Each call allocates a new error;
+/// free it with distkv_error_free.
 ///
-/// @param index Which answer, counted from 0.
+/// @param index Zero-based index of the result.
 /// @return NULL if the key was read or the change was made; else what distkv_client_get, distkv_client_put or
-/// distkv_client_delete return; DISTKV_INVALID_ARGUMENT also if `answers` is NULL or there is no such answer.
+/// distkv_client_delete return; DISTKV_INVALID_ARGUMENT also if `answers` is NULL or the index is out of range.
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_error(
@@ -55,15 +55,18 @@ pub extern "C" fn distkv_answers_error(
         handles::look(answers, "answers", |answers| match answers.0.get(index) {
             Some(Ok(_)) => Ok(()),
             Some(Err(error)) => Err(error.again()),
-            None => Err(Error::new(Kind::InvalidArgument, "there is no such answer")
-                .with("index", index)
-                .with("answers", answers.0.len())),
+            None => Err(Error::new(
+                Kind::InvalidArgument,
+                "there is no such answer: index out of range",
+            )
+            .with("index", index)
+            .with("answers", answers.0.len())),
         })
     })
 }
 
-/// The key that a scan found; empty for all other answers, whose keys the caller knows. Lent: not to be freed, and
-/// valid until distkv_answers_free. Thread-safe.
+/// Returns the key of a scan result; empty for other results. Borrowed; do not free it. Valid until
+/// distkv_answers_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_key(answers: *const distkv_answers, index: usize) -> distkv_slice {
     read(answers, index, distkv_slice::nothing(), |answer| match answer {
@@ -72,15 +75,15 @@ pub extern "C" fn distkv_answers_key(answers: *const distkv_answers, index: usiz
     })
 }
 
-/// Whether a key that was read has a value, as all have that a scan found. false for an absent key, a change, an
-/// error, and if there is no such answer. Thread-safe.
+/// Returns whether a read found the key; always true for scan results. false for an absent key, a change, an
+/// error, and if the index is out of range. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_found(answers: *const distkv_answers, index: usize) -> bool {
     read(answers, index, false, |answer| matches!(answer, Answer::Read(Some(_)) | Answer::Found(_)))
 }
 
-/// The value of a key that was read; empty wherever distkv_answers_found is false, and in a scan of keys only. Lent: not to be freed, and valid
-/// until distkv_answers_free, also when the client or node is gone. Thread-safe.
+/// The value of a key that was read; empty wherever distkv_answers_found is false, and in a keys-only scan.
+/// Borrowed; do not free it. Valid until distkv_answers_free, also when the client or node is gone. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_value(
     answers: *const distkv_answers,
@@ -93,8 +96,8 @@ pub extern "C" fn distkv_answers_value(
     })
 }
 
-/// The revision of the value that was read or put; 0 for an absent key, a delete, an error, and if there is no such
-/// answer. Thread-safe.
+/// The revision of the value that was read or put; 0 for an absent key, a delete, an error, and if the index is
+/// out of range. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_revision(answers: *const distkv_answers, index: usize) -> u64 {
     read(answers, index, 0, |answer| match answer {
@@ -105,7 +108,7 @@ pub extern "C" fn distkv_answers_revision(answers: *const distkv_answers, index:
     })
 }
 
-/// Whether a key that was deleted had a value. false for all else. Thread-safe.
+/// Returns whether a deleted key existed; false for other results. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_existed(answers: *const distkv_answers, index: usize) -> bool {
     read(answers, index, false, |answer| {
@@ -113,9 +116,9 @@ pub extern "C" fn distkv_answers_existed(answers: *const distkv_answers, index: 
     })
 }
 
-/// How the value of a key was read, one of the DISTKV_CONSISTENCY_ constants: as was asked for, or better; a newer
-/// library may answer with one that this header does not know. -1 wherever distkv_answers_found is false, and for
-/// what a scan found. Thread-safe.
+/// Returns the consistency level of the read, one of the DISTKV_CONSISTENCY_ constants: the requested level or
+/// stronger; a newer library may return one that this header does not know. -1 wherever distkv_answers_found is
+/// false, and for scan results. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_consistency(
     answers: *const distkv_answers,
@@ -127,7 +130,8 @@ pub extern "C" fn distkv_answers_consistency(
     })
 }
 
-/// Frees answers, and with them the values they have lent. NULL does nothing. No other thread may be using them.
+/// Frees the results and invalidates the slices borrowed from them. NULL does nothing. No other thread may be
+/// using them.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_answers_free(answers: *mut distkv_answers) {
     guard::answer((), || drop(handles::take_back(answers)));

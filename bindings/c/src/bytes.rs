@@ -1,4 +1,7 @@
-//! Bytes and text on their way in, which are borrowed, and on their way out, which are owned.
+//! Passes bytes and strings across the ABI. Inputs are borrowed and copied; `distkv_bytes` outputs are
+//! caller-owned.
+//!
+//! A slice's length is checked against its limit before its pointer is read.
 #![allow(unsafe_code, reason = "the place where the caller's bytes are read")]
 
 use std::ffi::{CStr, CString, OsStr, c_char, c_int};
@@ -10,16 +13,15 @@ use kvcore::api::{Bytes, Consistency, Entry, Error, Kind, Result};
 
 use crate::{call_options, guard, handles};
 
-/// Bytes that belong to somebody else. Those that the caller passes are the caller's: the library reads them
-/// during the call and keeps no pointer to them. Those that the library hands out are the library's: what hands
-/// them out says until when they may be read. A length of 0 is an empty value, whatever the pointer, which may
-/// be NULL.
+/// A borrowed byte range. The library reads input slices during the call and keeps no pointer to them. Output
+/// slices belong to the library, and the function that returns one documents its lifetime. A length of 0 is an
+/// empty value; the pointer is then ignored and may be NULL.
 #[repr(C)]
 #[derive(Clone, Copy)]
 pub struct distkv_slice {
     /// The first byte.
     pub data: *const u8,
-    /// How many bytes there are.
+    /// The length in bytes.
     pub len: usize,
 }
 
@@ -35,8 +37,8 @@ impl distkv_slice {
     }
 }
 
-/// Bytes that the library gave to the caller, who frees them with distkv_bytes_free. They never
-/// change and live on when the client or node they came from is closed or freed.
+/// An immutable buffer that the caller owns and frees with distkv_bytes_free. It stays valid after its client or
+/// node is closed or freed.
 pub struct distkv_bytes(pub(crate) Bytes, Option<Consistency>);
 
 impl distkv_bytes {
@@ -51,7 +53,7 @@ impl distkv_bytes {
     }
 }
 
-/// The bytes of a NUL-terminated text, without the NUL, borrowed from it. NULL makes an empty slice.
+/// Returns a slice that borrows a NUL-terminated string, excluding the NUL. NULL makes an empty slice.
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_slice_text(text: *const c_char) -> distkv_slice {
@@ -61,8 +63,8 @@ pub extern "C" fn distkv_slice_text(text: *const c_char) -> distkv_slice {
     })
 }
 
-/// The first of the bytes; valid until they are freed. NULL if `bytes` is NULL; not to be read if
-/// there are none. Thread-safe.
+/// Returns a pointer to the data, valid until the buffer is freed; NULL if `bytes` is NULL. Do not dereference
+/// it if the length is 0. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_bytes_data(bytes: *const distkv_bytes) -> *const u8 {
     guard::answer(ptr::null(), || {
@@ -70,15 +72,15 @@ pub extern "C" fn distkv_bytes_data(bytes: *const distkv_bytes) -> *const u8 {
     })
 }
 
-/// How many bytes there are; 0 if `bytes` is NULL. Thread-safe.
+/// Returns the length in bytes; 0 if `bytes` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_bytes_len(bytes: *const distkv_bytes) -> usize {
     guard::answer(0, || handles::look_if_any(bytes, |bytes| bytes.map_or(0, |bytes| bytes.0.len())))
 }
 
-/// How the value of a key was read, one of the DISTKV_CONSISTENCY_ constants: as was asked for, or better; a newer
-/// library may answer with one that this header does not know. -1 for bytes that are no such value, and if `bytes` is
-/// NULL. Thread-safe.
+/// Returns the consistency level of the read, one of the DISTKV_CONSISTENCY_ constants: the requested level or
+/// stronger; a newer library may return one that this header does not know. -1 if the buffer is not the result
+/// of a read, or if `bytes` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_bytes_consistency(bytes: *const distkv_bytes) -> c_int {
     guard::answer(-1, || {
@@ -155,7 +157,7 @@ impl Array {
             let copied =
                 copy(*one, self.one, self.bytes).map_err(|error| error.with("index", at))?;
             left = left.checked_sub(copied.len()).ok_or_else(|| {
-                Error::new(Kind::TooLarge, format!("{} are too large together", self.name))
+                Error::new(Kind::TooLarge, format!("{} are too large in total", self.name))
                     .with("limit", self.bytes_in_all)
             })?;
             Ok(copied)

@@ -1,4 +1,4 @@
-//! What a caller may say about one call, or about a scan.
+//! Setters and constants for call and scan options.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_int;
@@ -10,25 +10,24 @@ use crate::bytes::{self, distkv_slice};
 use crate::error::distkv_error;
 use crate::options::{distkv_options, set};
 
-/// A read sees every write that was acknowledged before it began: the leader asks a majority whether it still
-/// leads.
+/// A read sees every write that was acknowledged before it began: the leader confirms its leadership with a
+/// quorum (ReadIndex).
 pub const DISTKV_CONSISTENCY_LINEARIZABLE: c_int = 0;
-/// The same as long as the clocks of the nodes run at nearly the same rate: the leader trusts its lease, and asks
-/// nobody.
+/// The leader relies on its lease and skips the quorum check. Linearizable as long as the nodes' clocks run at
+/// nearly the same rate.
 pub const DISTKV_CONSISTENCY_LEASE: c_int = 1;
-/// A read sees what whichever replica is asked has by now; it may lie behind, and a later read may even go back.
-/// Nobody else is asked, so it also works where there is no majority.
+/// Reads a replica's local state, which may lag; a later read may return older data. Needs no quorum.
 pub const DISTKV_CONSISTENCY_STALE: c_int = 2;
 
-/// The leader answers reads.
+/// The leader serves reads.
 pub const DISTKV_PREFER_LEADER: c_int = 0;
-/// The nearest replica answers reads: the one in this process, or any that the client has a link to. It asks the
-/// leader how far it must be, and is as fresh as asked for.
+/// The in-process replica, or any connected replica, serves reads. It gets the read index from the leader, so
+/// the requested consistency level still holds.
 pub const DISTKV_PREFER_NEAREST: c_int = 1;
 
-/// Call: a put or delete is done only if the key has this revision; an absent key has revision 0. Else it
-/// answers DISTKV_CONFLICT, with the revision in force (distkv_error_revision). A call for many keys answers
-/// DISTKV_INVALID_ARGUMENT. Default: whatever it has.
+/// Call: a put or delete is done only if the key has this revision; an absent key has revision 0. Otherwise it
+/// returns DISTKV_CONFLICT, with the current revision (distkv_error_revision). A multi-key call returns
+/// DISTKV_INVALID_ARGUMENT. Default: unconditional.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -56,7 +55,7 @@ pub extern "C" fn distkv_options_set_if_absent(
     })
 }
 
-/// Call or scan: how fresh reads must be, one of the DISTKV_CONSISTENCY_ constants. Default:
+/// Call or scan: the consistency level of reads, one of the DISTKV_CONSISTENCY_ constants. Default:
 /// DISTKV_CONSISTENCY_LINEARIZABLE.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
@@ -76,8 +75,8 @@ pub extern "C" fn distkv_options_set_consistency(
     })
 }
 
-/// Call or scan: who is to answer reads, one of the DISTKV_PREFER_ constants. A stale read is answered by any
-/// replica, whatever this says. Default: DISTKV_PREFER_LEADER.
+/// Call or scan: which replica serves reads, one of the DISTKV_PREFER_ constants. Any replica may serve a stale
+/// read. Default: DISTKV_PREFER_LEADER.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -95,7 +94,7 @@ pub extern "C" fn distkv_options_set_prefer(
     })
 }
 
-/// Scan: only keys that begin with this, which is copied; 16 KiB at most, and empty for all. Not together with a
+/// Scan: only keys with this prefix (copied, at most 16 KiB, empty for all keys). Cannot be combined with a
 /// start or an end. Default: all keys.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
@@ -110,8 +109,8 @@ pub extern "C" fn distkv_options_set_prefix(
     })
 }
 
-/// Scan: from this key on, which is copied; 16 KiB at most, and empty for the first. It need not exist. Default:
-/// from the first.
+/// Scan: inclusive start of the range (copied, at most 16 KiB, empty for unbounded). The key need not exist.
+/// Default: unbounded.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -125,8 +124,8 @@ pub extern "C" fn distkv_options_set_start(
     })
 }
 
-/// Scan: up to this key and without it; it is copied, 16 KiB at most, and empty for no end. It need not exist; if
-/// it does not lie behind the start, nothing is found. Default: to the last.
+/// Scan: exclusive end of the range (copied, at most 16 KiB, empty for unbounded). The key need not exist. The
+/// range is empty unless the end is greater than the start. Default: unbounded.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -140,7 +139,7 @@ pub extern "C" fn distkv_options_set_end(
     })
 }
 
-/// Scan: whether it goes from the end to the start. Default: false.
+/// Scan: use descending key order. Default: false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -154,7 +153,7 @@ pub extern "C" fn distkv_options_set_reverse(
     })
 }
 
-/// Scan: pairs at most; 0 for none at all, UINT64_MAX for no limit. Default: no limit.
+/// Scan: maximum number of pairs; 0 for none, UINT64_MAX for no limit. Default: no limit.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -168,7 +167,7 @@ pub extern "C" fn distkv_options_set_limit(
     })
 }
 
-/// Scan: whether to leave out the values, which are empty then. Default: false.
+/// Scan: return keys only, with empty values. Default: false.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]

@@ -1,4 +1,4 @@
-//! The handle with the verbs.
+//! `distkv_client`: exports for connecting, closing and single-key operations.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
@@ -14,8 +14,8 @@ use crate::handles::{Out, Slot};
 use crate::options::distkv_options;
 use crate::{bytes, guard, handles, version};
 
-/// A client: the verbs, over a node in this process or over the network. May be used from any number
-/// of threads at once.
+/// A client for key-value operations, through an in-process node or over the network. May be used from any
+/// number of threads at once.
 pub struct distkv_client(Slot<Client>);
 
 impl distkv_client {
@@ -31,14 +31,13 @@ impl distkv_client {
 /// Connects a client to a cluster and blocks until a member has answered. Call it as
 /// distkv_client_open(endpoints, options, &client), which passes the version.
 ///
-/// @param api_version DISTKV_API_VERSION, as the program was compiled with.
-/// @param endpoints   Members to ask, "HOST:PORT", several separated by commas; NUL-terminated. The
-///                    client finds the others by itself. Read during the call only.
+/// @param api_version DISTKV_API_VERSION at compile time.
+/// @param endpoints   Member addresses, "HOST:PORT", several separated by commas; NUL-terminated. The client
+///                    discovers the other members. Read during the call only.
 /// @param options     The client's settings, NULL for the defaults. Read during the call only.
 /// @param client      Receives the client, NULL on failure. Free it with distkv_client_free.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT (an address that does not parse), DISTKV_UNAVAILABLE
-/// (nobody answered in time), DISTKV_UNSUPPORTED (the library is older than the header),
-/// DISTKV_INTERNAL. Thread-safe.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (an address that does not parse), DISTKV_UNAVAILABLE (no member
+/// responded in time), DISTKV_UNSUPPORTED (the library is older than the header), DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_open_v(
     api_version: u32,
@@ -54,10 +53,10 @@ pub extern "C" fn distkv_client_open_v(
     })
 }
 
-/// Begins distkv_client_open and returns at once. Call it as distkv_client_open_async(endpoints, options), which
+/// Asynchronous form of distkv_client_open. Call it as distkv_client_open_async(endpoints, options), which
 /// passes the version. The arguments are the same.
 ///
-/// @return A future, never NULL; distkv_future_get_client has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_open_async_v(
     api_version: u32,
@@ -77,16 +76,17 @@ fn open(
     Ok(Client::connect(&endpoints, distkv_options::for_client(options)))
 }
 
-/// Sets the value of a key, and blocks until it is safe on a majority of the key's replicas.
+/// Sets the value of a key, and blocks until the write is committed by a quorum of the key's replicas.
 ///
 /// @param key      1 byte to 16 KiB. Borrowed for the call.
 /// @param value    0 bytes to 8 MiB. Borrowed for the call.
-/// @param options  The call's settings (timeout, if_revision), NULL for the client's. Read during the call only.
+/// @param options  Call options (timeout, if_revision), NULL for the client's defaults. Read during the call
+///                 only.
 /// @param revision Receives the value's revision, 0 on failure. May be NULL.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE,
-/// DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_STORAGE_FULL, DISTKV_CLOSED,
-/// DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL; and
-/// DISTKV_CONFLICT if the key has another revision than if_revision, and nothing has changed. Thread-safe.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE, DISTKV_UNAVAILABLE,
+/// DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_STORAGE_FULL, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
+/// DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL; and DISTKV_CONFLICT if the key does not have the
+/// revision if_revision, in which case nothing is written. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put(
     client: *const distkv_client,
@@ -102,9 +102,10 @@ pub extern "C" fn distkv_client_put(
     })
 }
 
-/// Begins distkv_client_put and returns at once, when the key and the value are copied. The arguments are the same.
+/// Asynchronous form of distkv_client_put. Returns as soon as the key and the value are copied. The arguments
+/// are the same.
 ///
-/// @return A future, never NULL; distkv_future_get_revision has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_revision returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put_async(
     client: *const distkv_client,
@@ -127,20 +128,20 @@ fn put(
     Ok(client.put(key, value, distkv_options::for_call(options)))
 }
 
-/// Reads the value of a key, as of now: every write acknowledged before the call is seen, unless the options
-/// ask for less. An absent key is no error.
+/// Reads the value of a key. By default the read is linearizable: it sees every write acknowledged before the
+/// call. An absent key is not an error.
 ///
 /// @param key      1 byte to 16 KiB. Borrowed for the call.
-/// @param options  The call's settings (timeout, consistency, prefer), NULL for the client's. Read during the
+/// @param options  Call options (timeout, consistency, prefer), NULL for the client's defaults. Read during the
 ///                 call only.
 /// @param found    Receives whether the key has a value, false on failure. May be NULL.
-/// @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not
-///                 NULL. distkv_bytes_consistency says how it was read. Free it with distkv_bytes_free.
-/// @param revision Receives the revision that wrote the value, 0 if the key is absent and on failure.
-///                 May be NULL.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE,
-/// DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED,
-/// DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+/// @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not NULL.
+///                 distkv_bytes_consistency returns its consistency level. Free it with distkv_bytes_free.
+/// @param revision Receives the revision that wrote the value, 0 if the key is absent and on failure. May be
+///                 NULL.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE, DISTKV_UNAVAILABLE,
+/// DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED,
+/// DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_get(
     client: *const distkv_client,
@@ -163,9 +164,9 @@ pub extern "C" fn distkv_client_get(
     })
 }
 
-/// Begins distkv_client_get and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_get, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_get_value has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_value returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_get_async(
     client: *const distkv_client,
@@ -185,11 +186,12 @@ fn get(
     Ok(client.get(key, distkv_options::for_call(options)))
 }
 
-/// Removes a key, and blocks until that is safe on a majority of the key's replicas. An absent key is
-/// no error.
+/// Removes a key, and blocks until the delete is committed by a quorum of the key's replicas. An absent key is
+/// not an error.
 ///
 /// @param key     1 byte to 16 KiB. Borrowed for the call.
-/// @param options The call's settings (timeout, if_revision), NULL for the client's. Read during the call only.
+/// @param options Call options (timeout, if_revision), NULL for the client's defaults. Read during the call
+///                only.
 /// @param existed Receives whether the key had a value, false on failure. May be NULL.
 /// @return As distkv_client_put. Thread-safe.
 #[unsafe(no_mangle)]
@@ -206,9 +208,9 @@ pub extern "C" fn distkv_client_delete(
     })
 }
 
-/// Begins distkv_client_delete and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_delete, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_get_existed has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_delete_async(
     client: *const distkv_client,
@@ -228,10 +230,9 @@ fn delete(
     Ok(client.delete(key, distkv_options::for_call(options)))
 }
 
-/// Closes a client: calls under way end with DISTKV_CLOSED or DISTKV_CANCELLED, later ones on this
-/// handle answer DISTKV_CLOSED. The handle is still to be freed. Other clients, and the node if there
-/// is one in this process, go on. Closing twice is no error; a second close waits for the first, except inside a
-/// callback.
+/// Closes a client: calls in flight end with DISTKV_CLOSED or DISTKV_CANCELLED, later ones on this handle return
+/// DISTKV_CLOSED. The handle must still be freed. Other clients and the in-process node are unaffected. Closing
+/// twice is not an error; a second close waits for the first, except inside a callback.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
@@ -239,8 +240,8 @@ pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut dist
     guard::call(|| handles::look(client, "client", |client| client.0.close_anywhere(close)))
 }
 
-/// Frees a client, and closes it first if that was not done. NULL does nothing; neither does a client
-/// made before a fork, in the child. No other thread may be using the handle.
+/// Frees a client, and closes it first if it is still open. NULL does nothing; neither does a client created
+/// before a fork, in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_free(client: *mut distkv_client) {
     guard::answer((), || {

@@ -1,4 +1,4 @@
-//! Errors, as C reads them.
+//! `distkv_error`, its accessors, and the error codes, which must equal those of the core.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::{CString, c_char, c_int};
@@ -9,47 +9,47 @@ use crate::{bytes, guard, handles};
 
 /// No error.
 pub const DISTKV_OK: c_int = 0;
-/// The caller asked for something that makes no sense; the message names it.
+/// An argument is invalid; the message names it.
 pub const DISTKV_INVALID_ARGUMENT: c_int = 1;
-/// An administrative object does not exist. A missing key is no error.
+/// An administrative object does not exist. A missing key is not an error.
 pub const DISTKV_NOT_FOUND: c_int = 2;
-/// A condition did not hold; distkv_error_revision has the current revision.
+/// A conditional write failed; distkv_error_revision has the current revision.
 pub const DISTKV_CONFLICT: c_int = 3;
-/// Something is above its limit; the message names both.
+/// A size or count exceeds its limit; the message gives both.
 pub const DISTKV_TOO_LARGE: c_int = 4;
-/// No quorum or no leader in time.
+/// No quorum or leader was available before the timeout.
 pub const DISTKV_UNAVAILABLE: c_int = 5;
-/// The time was up after the command had been proposed: the outcome is unknown.
+/// The call timed out after the command had been proposed: the outcome is unknown.
 pub const DISTKV_TIMEOUT: c_int = 6;
-/// A queue or table is full; later may be better.
+/// A queue or table is full; retry later.
 pub const DISTKV_OVERLOADED: c_int = 7;
-/// The disk is full. Heals when space returns.
+/// The disk is full. Writes resume once space is freed.
 pub const DISTKV_STORAGE_FULL: c_int = 8;
-/// Stored bytes are not what was written.
+/// Stored data is corrupt.
 pub const DISTKV_CORRUPTION: c_int = 9;
-/// The caller did not say who it is.
+/// The caller is not authenticated.
 pub const DISTKV_UNAUTHENTICATED: c_int = 10;
-/// The caller may not do that.
+/// The caller lacks permission for the operation.
 pub const DISTKV_PERMISSION_DENIED: c_int = 11;
 /// The handle was closed.
 pub const DISTKV_CLOSED: c_int = 12;
-/// The handle was made before a fork and used in the child.
+/// The handle was created before a fork and used in the child.
 pub const DISTKV_FORKED: c_int = 13;
-/// A blocking call inside a callback.
+/// A blocking function was called inside a callback.
 pub const DISTKV_WOULD_DEADLOCK: c_int = 14;
-/// The other side belongs to another cluster.
+/// The peer belongs to another cluster.
 pub const DISTKV_WRONG_CLUSTER: c_int = 15;
 /// The caller cancelled the call; the outcome is unknown.
 pub const DISTKV_CANCELLED: c_int = 16;
-/// The other side, or the library, is of another version and cannot do this.
+/// The version of the peer or library does not support the operation.
 pub const DISTKV_UNSUPPORTED: c_int = 17;
-/// A defect in distkv.
+/// A bug in distkv.
 pub const DISTKV_INTERNAL: c_int = 18;
-/// The retry came too late to be recognized as one.
+/// The client session expired, so a retry could not be deduplicated.
 pub const DISTKV_SESSION_EXPIRED: c_int = 19;
 
-/// What went wrong with a call. Owned by the caller, who frees it with distkv_error_free; it depends
-/// on no other handle. May be read from any thread.
+/// The error of a failed call. Owned by the caller, who frees it with distkv_error_free; it depends on no other
+/// handle. May be read from any thread.
 pub struct distkv_error {
     error: Error,
     message: CString,
@@ -62,8 +62,8 @@ impl distkv_error {
     }
 }
 
-/// The error's code, one of the DISTKV_ constants; a newer library may answer with one that this
-/// header does not know. DISTKV_OK if `error` is NULL. Thread-safe.
+/// The error's code, one of the DISTKV_ constants; a newer library may return one that this header does not
+/// know. DISTKV_OK if `error` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_code(error: *const distkv_error) -> c_int {
     read(error, DISTKV_OK, |error| c_int::try_from(error.kind().code()).unwrap_or(DISTKV_INTERNAL))
@@ -82,16 +82,16 @@ pub extern "C" fn distkv_error_maybe_applied(error: *const distkv_error) -> bool
     read(error, false, |error| error.kind().maybe_applied())
 }
 
-/// The revision in force, for DISTKV_CONFLICT (0: the key is absent); 0 for all other errors and if
-/// `error` is NULL. Thread-safe.
+/// The current revision, for DISTKV_CONFLICT (0: the key is absent); 0 for all other errors and if `error` is
+/// NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_revision(error: *const distkv_error) -> u64 {
     read(error, 0, |error| error.revision().unwrap_or(0))
 }
 
-/// What happened, for people: a lowercase sentence in UTF-8 with name=`value` pairs last,
-/// NUL-terminated. Belongs to the error and is valid until that is freed; never NULL; empty if
-/// `error` is NULL. Thread-safe.
+/// Returns the human-readable message: a lowercase sentence in UTF-8 with name=`value` pairs last,
+/// NUL-terminated. Belongs to the error and is valid until that is freed; never NULL; empty if `error` is NULL.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_message(error: *const distkv_error) -> *const c_char {
     guard::answer(c"".as_ptr(), || {

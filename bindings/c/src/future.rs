@@ -1,4 +1,4 @@
-//! A call under way, for a caller who does something else meanwhile.
+//! `distkv_future`: exports to wait for, poll, cancel and take the result of an asynchronous call.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::any::Any;
@@ -18,26 +18,25 @@ use crate::handles::{Out, Slot, UserData};
 use crate::node::distkv_node;
 use crate::{guard, handles};
 
-/// A call under way, and later what it came to. Each function whose name ends in _async begins one and returns at
-/// once, never NULL: what it refuses is told by the future, as any other error. Owned by the caller, who frees it
-/// with distkv_future_free. May be used from any number of threads at once, and outlives the client, scan or node
-/// it came from. It is over by the timeout of the call, when it is cancelled, or when what it runs on is closed, so
-/// that nobody waits for ever.
+/// An asynchronous call and its result. Every _async function returns a future immediately, never NULL, and
+/// reports all errors through it, including invalid arguments. Owned by the caller, who frees it with
+/// distkv_future_free. May be used from any number of threads at once, and outlives the client, scan or node it
+/// came from. It always completes: by the call's timeout, on cancellation, or when its client or node closes.
 pub struct distkv_future {
     call: Slot<Arc<dyn Call>>,
     has_callback: AtomicBool,
 }
 
-/// What a future calls once it is over, with the user_data that was passed along, which the library never looks at.
-/// It must return, and not leave by longjmp or a C++ exception.
+/// A completion callback. It receives the registered user_data, which the library never dereferences. It must
+/// return, and not leave by longjmp or a C++ exception.
 pub type distkv_callback = Option<extern "C" fn(user_data: *mut c_void)>;
 
-/// Blocks until a future is over.
+/// Blocks until a future is complete.
 ///
-/// @param timeout_ms How long to wait at most, in milliseconds; 0 for no bound but the call's own timeout.
-/// @param ready      Receives whether it is over, false if the time was up and on failure. May be NULL.
-/// @return NULL, however the call ended; or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK.
-/// Thread-safe.
+/// @param timeout_ms Maximum wait in milliseconds; 0 for no limit but the call's own timeout.
+/// @param ready      Receives whether it is complete, false on timeout and on failure. May be NULL.
+/// @return NULL, even if the call itself failed; or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED,
+/// DISTKV_WOULD_DEADLOCK. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_wait(
     future: *const distkv_future,
@@ -53,24 +52,25 @@ pub extern "C" fn distkv_future_wait(
     })
 }
 
-/// Whether a future is over, so that its result can be had without blocking. true also for one that can never be
-/// waited for (NULL, or made before a fork): asking for its result says why. Never blocks. Thread-safe.
+/// Whether a future is complete, so that its result can be taken without blocking. true also for one that can
+/// never be waited for (NULL, or created before a fork): taking its result returns the error. Never blocks.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_is_ready(future: *const distkv_future) -> bool {
     guard::answer(true, || distkv_future::get(future).map_or(true, |call| call.is_ready()))
 }
 
-/// Has a function called when a future is over: exactly once, whatever ends the call, the closing of its client or
-/// node included. One that is over already calls back before this returns, on the same thread; else the callback
-/// runs on a thread of the library that does nothing else: it may take its time, but others wait for their turn
-/// behind it. Inside a callback the result of the future can be taken, and futures can be begun and freed, this one
-/// too; whatever would have to wait answers DISTKV_WOULD_DEADLOCK.
+/// Registers a callback that runs exactly once when the future completes, even if its client or node is closed.
+/// If the future is already complete, the callback runs on the calling thread before this returns. Otherwise it
+/// runs on the library's callback thread, where it may block but delays other callbacks. A callback may take the
+/// result, start asynchronous calls and free futures, including this one. Library calls that would block return
+/// DISTKV_WOULD_DEADLOCK.
 ///
 /// @param callback  The function. A future has one at most.
-/// @param user_data Passed to it. May be NULL. It must stay valid until the callback has run, even if the future is
-///                  freed before.
-/// @return NULL, or, and then there is no call, DISTKV_INVALID_ARGUMENT (such as a second callback), DISTKV_FORKED.
-/// Thread-safe.
+/// @param user_data Passed to it. May be NULL. It must stay valid until the callback has run, even if the future
+///                  is freed before.
+/// @return NULL, or, without registering the callback, DISTKV_INVALID_ARGUMENT (such as a second callback),
+/// DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_on_ready(
     future: *const distkv_future,
@@ -93,8 +93,8 @@ pub extern "C" fn distkv_future_on_ready(
     })
 }
 
-/// What went wrong with a call, or that nothing did; for calls with no result, such as distkv_client_leave_async,
-/// that is all there is to know. Blocks until the future is over. Takes nothing, and answers a new error each time.
+/// Blocks until the future completes and returns its error, if any. Use it for calls with no result, such as
+/// distkv_client_leave_async. Does not consume the result, and allocates a new error each time.
 ///
 /// @return NULL if the call succeeded, else what the blocking form of the call returns; also
 /// DISTKV_INVALID_ARGUMENT (`future` is NULL), DISTKV_FORKED, DISTKV_WOULD_DEADLOCK. Thread-safe.
@@ -103,10 +103,11 @@ pub extern "C" fn distkv_future_error(future: *const distkv_future) -> *mut dist
     guard::call(|| distkv_future::get(future)?.settle())
 }
 
-/// Takes the result of distkv_node_open_async. Blocks until the future is over. A node that nobody takes is closed when the
-/// future is freed.
+/// Takes the result of distkv_node_open_async. Blocks until the future is complete. A node that is never taken
+/// is closed when the future is freed.
 ///
-/// @param node Receives the node, NULL on failure. Stop it with distkv_node_close, free it with distkv_node_free.
+/// @param node Receives the node, NULL on failure. Stop it with distkv_node_close, free it with
+///             distkv_node_free.
 /// @return As distkv_node_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_get_node(
@@ -120,7 +121,7 @@ pub extern "C" fn distkv_future_get_node(
     })
 }
 
-/// Takes the result of distkv_client_open_async. Blocks until the future is over.
+/// Takes the result of distkv_client_open_async. Blocks until the future is complete.
 ///
 /// @param client Receives the client, NULL on failure. Free it with distkv_client_free.
 /// @return As distkv_client_open; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -136,11 +137,13 @@ pub extern "C" fn distkv_future_get_client(
     })
 }
 
-/// Takes the result of distkv_client_put_async or distkv_client_update_async. Blocks until the future is over.
+/// Takes the result of distkv_client_put_async or distkv_client_update_async. Blocks until the future is
+/// complete.
 ///
-/// @param revision Receives the value's revision, 0 on failure, and if an update has changed nothing. May be NULL.
-/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also for a future of another call, which keeps its result,
-/// and for a result that was taken before. Thread-safe.
+/// @param revision Receives the value's revision, 0 on failure, and if an update has changed nothing. May be
+///                 NULL.
+/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also for a future of another result type,
+/// which keeps its result, and for a result that was already taken. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_get_revision(
     future: *const distkv_future,
@@ -153,12 +156,13 @@ pub extern "C" fn distkv_future_get_revision(
     })
 }
 
-/// Takes the result of distkv_client_get_async. Blocks until the future is over.
+/// Takes the result of distkv_client_get_async. Blocks until the future is complete.
 ///
 /// @param found    Receives whether the key has a value, false on failure. May be NULL.
-/// @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not NULL. Free it
-///                 with distkv_bytes_free.
-/// @param revision Receives the revision that wrote the value, 0 if the key is absent and on failure. May be NULL.
+/// @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not NULL.
+///                 Free it with distkv_bytes_free.
+/// @param revision Receives the revision that wrote the value, 0 if the key is absent and on failure. May be
+///                 NULL.
 /// @return As distkv_client_get; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_get_value(
@@ -180,7 +184,7 @@ pub extern "C" fn distkv_future_get_value(
     })
 }
 
-/// Takes the result of distkv_client_delete_async. Blocks until the future is over.
+/// Takes the result of distkv_client_delete_async. Blocks until the future is complete.
 ///
 /// @param existed Receives whether the key had a value, false on failure. May be NULL.
 /// @return As distkv_client_delete; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
@@ -197,7 +201,7 @@ pub extern "C" fn distkv_future_get_existed(
 }
 
 /// Takes the result of distkv_client_get_many_async, distkv_client_put_many_async, distkv_client_batch_async or
-/// distkv_scan_next_many_async. Blocks until the future is over.
+/// distkv_scan_next_many_async. Blocks until the future is complete.
 ///
 /// @param answers Receives the answers, NULL on failure. Free them with distkv_answers_free.
 /// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -215,10 +219,11 @@ pub extern "C" fn distkv_future_get_answers(
 }
 
 /// Takes the result of distkv_client_status_json_async, distkv_client_members_json_async,
-/// distkv_client_ring_json_async, distkv_client_plan_json_async or distkv_client_tune_async. Blocks until the future
-/// is over.
+/// distkv_client_ring_json_async, distkv_client_plan_json_async or distkv_client_tune_async. Blocks until the
+/// future is complete.
 ///
-/// @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with distkv_bytes_free.
+/// @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+///             distkv_bytes_free.
 /// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
 /// Thread-safe.
 #[unsafe(no_mangle)]
@@ -233,8 +238,9 @@ pub extern "C" fn distkv_future_get_json(
     })
 }
 
-/// Gives up a call: its future is over with DISTKV_CANCELLED, unless it was over before. A change that had been sent
-/// may still be made. NULL does nothing; neither does a future made before a fork, in the child. Thread-safe.
+/// Cancels a call: its future fails with DISTKV_CANCELLED unless it is already complete. A write already sent
+/// may still be applied. NULL does nothing; neither does a future created before a fork, in the child.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_cancel(future: *const distkv_future) {
     guard::answer((), || {
@@ -244,9 +250,9 @@ pub extern "C" fn distkv_future_cancel(future: *const distkv_future) {
     });
 }
 
-/// Frees a future, and with it a result that was not taken. A call under way is neither waited for nor cancelled, and
-/// its callback will still run. NULL does nothing; neither does a future made before a fork, in the child. No other
-/// thread may be using the handle.
+/// Frees a future, and with it a result that was not taken. A call in flight is neither waited for nor
+/// cancelled, and its callback will still run. NULL does nothing; neither does a future created before a fork,
+/// in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_free(future: *mut distkv_future) {
     guard::answer((), || {
@@ -287,7 +293,7 @@ impl distkv_future {
     fn take<R: 'static>(future: *const distkv_future) -> Result<R> {
         let mut place: Option<R> = None;
         distkv_future::get(future)?.give(&mut place)?;
-        place.ok_or_else(|| Error::internal("a future gave nothing"))
+        place.ok_or_else(|| Error::internal("a completed future returned no result"))
     }
 }
 
@@ -327,11 +333,12 @@ impl<T: Send + 'static, R: 'static> Call for Begun<T, R> {
 
     fn give(&self, place: &mut dyn Any) -> Result<()> {
         let Some(place) = place.downcast_mut::<Option<R>>() else {
-            let why = "the future has another kind of result than was asked for";
+            let why = "the future has another kind of result; use the matching distkv_future_get function";
             return Err(Error::new(Kind::InvalidArgument, why));
         };
         self.settle()?;
-        let result = self.op.take().ok_or_else(|| Error::internal("a result has gone"))?;
+        let result =
+            self.op.take().ok_or_else(|| Error::internal("the future's result is missing"))?;
         *place = Some((self.convert)(result?)?);
         Ok(())
     }

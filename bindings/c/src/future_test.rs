@@ -1,4 +1,4 @@
-//! What a C program cannot bring about by itself; what it can stands in `tests/futures.c`.
+//! Tests of future states that a C program cannot trigger. The others are in `tests/futures.c`.
 
 use std::sync::mpsc::{self, Sender};
 

@@ -1,5 +1,4 @@
-//! The gate that every call from outside passes: no panic leaves, and no call in a forked child gets
-//! far.
+//! Catches panics in every export, so that none unwinds into C, and detects calls from a forked child.
 #![allow(unsafe_code, reason = "registers a fork handler with the C library")]
 
 use std::any::Any;

@@ -1,8 +1,8 @@
-//! What C holds of us: opaque pointers, and what lies behind them.
+//! Opaque handles, output arguments and closable slots.
 //!
-//! The functions here take raw pointers and are not marked `unsafe`, because their callers are exports
-//! whose caller is C: what must hold (a pointer is null or was given out here and not yet freed)
-//! cannot be proved by anything on this side. The header says so to those who can keep it.
+//! These functions take raw pointers but are not marked `unsafe`: they are called by exports on behalf of C, and
+//! Rust cannot prove their precondition (a pointer is null, or was created here and not yet freed). The header
+//! documents that precondition for C callers.
 #![allow(unsafe_code, reason = "the place where handles are followed")]
 
 use std::ffi::c_void;
@@ -198,8 +198,11 @@ impl<T: Clone> Slot<T> {
         if self.made_in.is_current() {
             return Ok(());
         }
-        Err(Error::new(Kind::Forked, "the handle was made before a fork and is used in the child")
-            .with("handle", self.what))
+        Err(Error::new(
+            Kind::Forked,
+            "the handle was made before a fork; open a new one in the child",
+        )
+        .with("handle", self.what))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Many keys in one call.
+//! Exports for multi-key reads and writes, and `distkv_batch`.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ptr;
@@ -37,8 +37,8 @@ const VALUES_TO_PUT: Array = Array {
     bytes_in_all: BATCH_BYTES,
 };
 
-/// Changes that are to be made together, in the order in which they were added. Owned by the caller, who frees it
-/// with distkv_batch_free; it depends on no other handle. To be changed by one thread at a time.
+/// An ordered list of puts and deletes. Owned by the caller, who frees it with distkv_batch_free; it depends on
+/// no other handle. Only one thread may modify it at a time.
 pub struct distkv_batch {
     changes: Vec<Change>,
     /// Of all changes together, as the limit counts them.
@@ -67,19 +67,18 @@ impl distkv_batch {
     }
 }
 
-/// Reads the values of many keys. Those of one partition are of one moment, as far as they
-/// take no more than 4 MiB; absent keys are no error. One key may
-/// be asked for several times.
+/// Reads many keys. Keys of one partition are read from one point-in-time view, up to 4 MiB. Absent and
+/// duplicate keys are allowed.
 ///
-/// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the call.
-///                May be NULL if `count` is 0.
+/// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
+///                call. May be NULL if `count` is 0.
 /// @param count   How many keys: 0 to 10,000.
-/// @param options The call's settings (timeout, consistency, prefer), NULL for the client's. Read during the call
-///                only.
-/// @param answers Receives one answer for each key, in their order, NULL on failure. Free it with
-///                distkv_answers_free. What went wrong with one key, distkv_answers_error says:
-///                DISTKV_TOO_LARGE for those that would have brought all values together above 256 MiB.
-/// @return NULL, or, with nothing asked, DISTKV_INVALID_ARGUMENT (such as an empty key, or if_revision among the
+/// @param options Call options (timeout, consistency, prefer), NULL for the client's defaults. Read during the
+///                call only.
+/// @param answers Receives one result per key, in order, NULL on failure. Free it with distkv_answers_free.
+///                distkv_answers_error returns per-key errors, including DISTKV_TOO_LARGE for values that would
+///                take the total above 256 MiB.
+/// @return NULL, or, with nothing read, DISTKV_INVALID_ARGUMENT (such as an empty key, or if_revision among the
 /// options), DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
 /// DISTKV_CANCELLED, DISTKV_UNAVAILABLE, DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
@@ -97,9 +96,10 @@ pub extern "C" fn distkv_client_get_many(
     })
 }
 
-/// Begins distkv_client_get_many and returns at once, when the keys are copied. The arguments are the same.
+/// Asynchronous form of distkv_client_get_many. Returns as soon as the keys are copied. The arguments are the
+/// same.
 ///
-/// @return A future, never NULL; distkv_future_get_answers has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_get_many_async(
     client: *const distkv_client,
@@ -125,17 +125,16 @@ fn read(found: Vec<Result<Option<Entry>>>) -> distkv_answers {
     distkv_answers::new(found, Answer::Read)
 }
 
-/// Sets the values of many keys, and blocks until that is safe on a majority of the replicas of each. As
-/// distkv_client_batch, with nothing but puts.
+/// Sets the values of many keys, and blocks until each write is committed by a quorum. Equivalent to
+/// distkv_client_batch with only puts.
 ///
-/// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the call.
-///                May be NULL if `count` is 0.
+/// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
+///                call. May be NULL if `count` is 0.
 /// @param values  The value of each of them, 0 bytes to 8 MiB. Borrowed in the same way.
-/// @param count   How many there are of each: 0 to 10,000, and 16 MiB in all with 64 bytes for each.
-/// @param options The call's settings (timeout), NULL for the client's. Read during the call only.
-/// @param answers Receives one answer for each key, in their order, NULL on failure: distkv_answers_revision has
-///                the revision of its value, distkv_answers_error what went wrong with it. Free it with
-///                distkv_answers_free.
+/// @param count   Number of pairs: 0 to 10,000, and 16 MiB in total, counting 64 bytes of overhead per pair.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param answers Receives one result per key, in order, NULL on failure: distkv_answers_revision has the
+///                revision of its value, distkv_answers_error its error. Free it with distkv_answers_free.
 /// @return As distkv_client_batch; DISTKV_INVALID_ARGUMENT also for an empty key. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put_many(
@@ -155,9 +154,10 @@ pub extern "C" fn distkv_client_put_many(
     })
 }
 
-/// Begins distkv_client_put_many and returns at once, when the keys and values are copied. The arguments are the same.
+/// Asynchronous form of distkv_client_put_many. Returns as soon as the keys and values are copied. The arguments
+/// are the same.
 ///
-/// @return A future, never NULL; distkv_future_get_answers has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put_many_async(
     client: *const distkv_client,
@@ -187,19 +187,19 @@ fn put(revisions: Vec<Result<Revision>>) -> distkv_answers {
     distkv_answers::new(revisions, |revision| Answer::Changed(Changed::Put { revision }))
 }
 
-/// A new batch, empty; never NULL. Free it with distkv_batch_free. Thread-safe.
+/// Creates an empty batch; never NULL. Free it with distkv_batch_free. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_batch_new() -> *mut distkv_batch {
     guard::answer(ptr::null_mut(), || handles::give(distkv_batch { changes: Vec::new(), bytes: 0 }))
 }
 
-/// Adds to a batch that a key is to get a value. Nothing is sent yet.
+/// Adds a put to a batch. Nothing is sent yet.
 ///
 /// @param key   1 byte to 16 KiB. Copied.
 /// @param value 0 bytes to 8 MiB. Copied.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE (the key, the value, or the
-/// batch, which holds up to 10,000 changes, and 16 MiB with 64 bytes for each); the batch is as it was then. For one
-/// thread at a time.
+/// batch, which holds up to 10,000 changes, and 16 MiB counting 64 bytes of overhead per change); the batch is
+/// unchanged on failure. For one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_batch_put(
     batch: *mut distkv_batch,
@@ -215,7 +215,7 @@ pub extern "C" fn distkv_batch_put(
     })
 }
 
-/// Adds to a batch that a key is to be removed. Nothing is sent yet.
+/// Adds a delete to a batch. Nothing is sent yet.
 ///
 /// @param key 1 byte to 16 KiB. Copied.
 /// @return As distkv_batch_put.
@@ -238,20 +238,19 @@ pub extern "C" fn distkv_batch_free(batch: *mut distkv_batch) {
     guard::answer((), || drop(handles::take_back(batch)));
 }
 
-/// Makes the changes of a batch, and blocks until they are safe on a majority of the replicas of each key. Those to
-/// keys of one partition are made in their order, as one step: all of them or none, and nobody sees a part.
-/// Partitions are independent of each other: some may be changed and others not. There are no conditions.
+/// Applies a batch, and blocks until each change is committed by a quorum. Changes within one partition are
+/// applied atomically and in order. A batch is not atomic across partitions. Conditions are not supported.
 ///
-/// @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added to,
-///                sent again, or freed.
-/// @param options The call's settings (timeout), NULL for the client's. Read during the call only.
-/// @param answers Receives one answer for each change, in their order, NULL on failure: distkv_answers_revision has
-///                the revision of what was put, distkv_answers_existed whether there was something to delete,
-///                distkv_answers_error what went wrong. Free it with distkv_answers_free.
+/// @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added
+///                to, sent again, or freed.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param answers Receives one result per change, in order, NULL on failure: distkv_answers_revision has the
+///                revision of a put, distkv_answers_existed whether a deleted key existed, distkv_answers_error
+///                any error. Free it with distkv_answers_free.
 /// @return NULL, or, with nothing changed, DISTKV_INVALID_ARGUMENT (such as if_revision among the options),
-/// DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
-/// DISTKV_UNAVAILABLE; or, where some may have been made (distkv_error_maybe_applied), DISTKV_CANCELLED,
-/// DISTKV_INTERNAL. Thread-safe.
+/// DISTKV_TOO_LARGE, DISTKV_OVERLOADED, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_UNAVAILABLE;
+/// or, where some may have been made (distkv_error_maybe_applied), DISTKV_CANCELLED, DISTKV_INTERNAL.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_batch(
     client: *const distkv_client,
@@ -266,9 +265,9 @@ pub extern "C" fn distkv_client_batch(
     })
 }
 
-/// Begins distkv_client_batch and returns at once. The arguments are the same.
+/// Asynchronous form of distkv_client_batch, with the same arguments.
 ///
-/// @return A future, never NULL; distkv_future_get_answers has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_batch_async(
     client: *const distkv_client,

@@ -1,4 +1,4 @@
-//! One running member of a cluster, in this process.
+//! `distkv_node`: exports to start, decommission and stop an in-process node.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::{CString, c_char};
@@ -41,15 +41,15 @@ impl distkv_node {
 /// Starts a node and blocks until it is a member of a cluster and can serve. Call it as
 /// distkv_node_open(options, &node), which passes the version.
 ///
-/// @param api_version DISTKV_API_VERSION, as the program was compiled with.
-/// @param options     The node's settings; NULL for the defaults: a node in memory, on a free port of
-///                    the loopback interface, that founds a cluster. Read during the call only.
+/// @param api_version DISTKV_API_VERSION at compile time.
+/// @param options     The node's settings; NULL for the defaults: a node in memory, on a free port of the
+///                    loopback interface, that bootstraps a cluster. Read during the call only.
 /// @param node        Receives the node, NULL on failure. Stop it with distkv_node_close, free it with
 ///                    distkv_node_free.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT (a setting out of range, an address or directory in use,
-/// settings other than the cluster's), DISTKV_WRONG_CLUSTER, DISTKV_UNAVAILABLE (nobody to join
-/// answered in time), DISTKV_CORRUPTION, DISTKV_STORAGE_FULL, DISTKV_UNSUPPORTED (the library is older
-/// than the header), DISTKV_INTERNAL. A failure leaves nothing running. Thread-safe.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (a setting out of range, an address or directory in use, settings
+/// that differ from the cluster's), DISTKV_WRONG_CLUSTER, DISTKV_UNAVAILABLE (no member to join responded in
+/// time), DISTKV_CORRUPTION, DISTKV_STORAGE_FULL, DISTKV_UNSUPPORTED (the library is older than the header),
+/// DISTKV_INTERNAL. A failure leaves nothing running. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_open_v(
     api_version: u32,
@@ -64,10 +64,10 @@ pub extern "C" fn distkv_node_open_v(
     })
 }
 
-/// Begins distkv_node_open and returns at once. Call it as distkv_node_open_async(options), which passes the version.
+/// Asynchronous form of distkv_node_open. Call it as distkv_node_open_async(options), which passes the version.
 /// The arguments are the same.
 ///
-/// @return A future, never NULL; distkv_future_get_node has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_get_node returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_open_async_v(
     api_version: u32,
@@ -105,7 +105,7 @@ pub extern "C" fn distkv_node_cluster(
     tell(node, cluster, "cluster", |node| &node.cluster)
 }
 
-/// The address that others are told to dial: "HOST:PORT", NUL-terminated.
+/// The address advertised to other nodes and clients: "HOST:PORT", NUL-terminated.
 ///
 /// @param address Receives the text. It belongs to the node and is valid until distkv_node_free.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED. Thread-safe.
@@ -117,11 +117,11 @@ pub extern "C" fn distkv_node_address(
     tell(node, address, "address", |node| &node.address)
 }
 
-/// A client over this node, with no network between them.
+/// Creates an in-process client of this node.
 ///
-/// @param client Receives the client, NULL on failure. Each call makes one more handle, to be freed
-///               with distkv_client_free, before or after the node; once the node is closed, calls on
-///               it answer DISTKV_CLOSED.
+/// @param client Receives the client, NULL on failure. Each call makes one more handle, to be freed with
+///               distkv_client_free, before or after the node; once the node is closed, calls on it return
+///               DISTKV_CLOSED.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_client(
@@ -136,15 +136,14 @@ pub extern "C" fn distkv_node_client(
     })
 }
 
-/// Has the node leave its cluster, and blocks until what it holds has gone to others and it is no longer
-/// a member. It is then to be closed and freed. It never becomes a member again; with an empty directory
-/// it is a new node.
+/// Decommissions the node, and blocks until its replicas have moved and it is no longer a member. Close and free
+/// it afterwards. Its id can never rejoin; with an empty directory it starts as a new node.
 ///
-/// @param timeout_ms How long to wait at most, in milliseconds; 0 for no bound. After DISTKV_TIMEOUT the
-///                   node goes on leaving; calling again waits on.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as nobody left to hold what it holds),
-/// DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
-/// DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+/// @param timeout_ms Maximum wait in milliseconds; 0 for no limit. After DISTKV_TIMEOUT the node continues to
+///                   leave; call again to keep waiting.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as when no node would remain to hold its replicas),
+/// DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED,
+/// DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_leave(
     node: *const distkv_node,
@@ -154,25 +153,25 @@ pub extern "C" fn distkv_node_leave(
         if wait(|| Ok(distkv_node::get(node)?.leave()), timeout_ms)? {
             return Ok(());
         }
-        Err(Error::new(Kind::Timeout, "the node has not left yet, and goes on leaving")
+        Err(Error::new(Kind::Timeout, "timed out waiting; the node is still leaving")
             .with("timeout_ms", timeout_ms))
     })
 }
 
-/// Begins distkv_node_leave and returns at once. The future is over once the node is no longer a member, however long
-/// that takes; to cancel it ends the wait, not the leaving.
+/// Asynchronous form of distkv_node_leave. The future is complete once the node is no longer a member, however
+/// long that takes; cancelling it stops only the wait.
 ///
-/// @return A future, never NULL; distkv_future_error has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_leave_async(node: *const distkv_node) -> *mut distkv_future {
     distkv_future::begin(|| Ok(distkv_node::get(node)?.leave()), Ok)
 }
 
-/// Blocks until the node is no longer a member of its cluster, because it has left or was removed, by
-/// whomever. It is then to be closed and freed.
+/// Blocks until the node is no longer a member of its cluster, because it has left or was removed. Close and
+/// free it afterwards.
 ///
-/// @param timeout_ms How long to wait at most, in milliseconds; 0 for no bound.
-/// @param departed   Receives whether it is no longer a member, false if the time was up and on failure.
+/// @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
+/// @param departed   Receives whether it is no longer a member, false on timeout and on failure.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
 /// DISTKV_CANCELLED. Thread-safe.
 #[unsafe(no_mangle)]
@@ -188,29 +187,29 @@ pub extern "C" fn distkv_node_wait_departed(
     })
 }
 
-/// Begins distkv_node_wait_departed and returns at once. The future is over, without an error, once the node is no
+/// Asynchronous form of distkv_node_wait_departed. The future is complete, without an error, once the node is no
 /// longer a member.
 ///
-/// @return A future, never NULL; distkv_future_error has its result. Thread-safe.
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_wait_departed_async(node: *const distkv_node) -> *mut distkv_future {
     distkv_future::begin(|| Ok(distkv_node::get(node)?.departed()), Ok)
 }
 
-/// Stops the node and blocks until all that was acknowledged is on disk and its threads are gone.
-/// Calls under way end; later ones on this handle answer DISTKV_CLOSED. The handle is still to be
-/// freed. Closing twice is no error; a second close waits for the first.
+/// Stops the node and blocks until all acknowledged writes are on disk and its threads have exited. Calls in
+/// flight end; later ones on this handle return DISTKV_CLOSED. The handle must still be freed. Closing twice is
+/// not an error; a second close waits for the first.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK (inside a callback:
-/// nothing is closed), or what went wrong while closing (the node is closed all the same). Thread-safe.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK (inside a callback: nothing is
+/// closed), or a shutdown error (the node is closed regardless). Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_close(node: *const distkv_node) -> *mut distkv_error {
     guard::call(|| handles::look(node, "node", |node| node.node.close(close)))
 }
 
-/// Frees a node, and closes it first if that was not done, as distkv_node_close would; what went wrong
-/// then is lost. NULL does nothing; neither does a node made before a fork, in the child. No other
-/// thread may be using the handle.
+/// Frees a node, and closes it first if it is still open, as distkv_node_close would; shutdown errors are
+/// discarded. NULL does nothing; neither does a node created before a fork, in the child. No other thread may be
+/// using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_node_free(node: *mut distkv_node) {
     guard::answer((), || {

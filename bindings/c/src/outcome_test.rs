@@ -1,4 +1,4 @@
-//! What the tests of the exports have in common: reading an error as C would, and lending text.
+//! Test helpers that read errors and pass strings as a C caller would.
 
 use std::ffi::CStr;
 

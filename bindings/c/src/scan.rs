@@ -1,4 +1,4 @@
-//! All pairs of a range, one after the other.
+//! `distkv_scan`: exports to iterate over a key range. Borrowed pairs stay valid after the scan is closed.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::{ptr, vec};
@@ -15,9 +15,8 @@ use crate::handles::{Out, Slot};
 use crate::options::distkv_options;
 use crate::{guard, handles};
 
-/// A scan under way: the pairs of a range in the order of their keys, read as they are taken. For one thread at a
-/// time, since each call ends what the one before has lent; only distkv_scan_close may be called meanwhile by
-/// others.
+/// An iterator over a key range, in key order, that reads on demand. Use it from one thread at a time, because
+/// each call invalidates the slices from the previous one. Only distkv_scan_close may be called concurrently.
 pub struct distkv_scan {
     scan: Slot<Scan>,
     /// Not inside the slot: what was lent lasts longer than the scan is open.
@@ -32,17 +31,17 @@ struct Page {
     rest: vec::IntoIter<Pair>,
 }
 
-/// Begins a scan, in the order of keys by their bytes, over all partitions; distkv_scan_next answers its pairs.
-/// Each page that is read, about a thousand pairs, is of one moment of a partition; the moments of different
-/// pages are not the same. A value above 1 MiB, or above 128 KiB with 64 partitions, is read by itself when its turn
-/// comes, and may be newer than its page. A key that is there all along comes exactly once, whatever is written meanwhile. Does
-/// not block: nothing is read before the first distkv_scan_next.
+/// Creates a scan across all partitions, in bytewise key order; iterate with distkv_scan_next. Each page of
+/// about a thousand pairs comes from a point-in-time view of a partition; different pages use different views. A
+/// value above 1 MiB, or above 128 KiB with 64 partitions, is fetched separately and may be newer than its page.
+/// A key that exists throughout the scan is returned exactly once, despite concurrent writes. Does not block:
+/// nothing is read before the first distkv_scan_next.
 ///
-/// @param options The scan's settings (prefix, start, end, reverse, limit, keys_only; consistency, prefer; timeout,
-///                which is that of each distkv_scan_next), NULL for all keys. Read during the call only.
+/// @param options The scan's settings (prefix, start, end, reverse, limit, keys_only; consistency, prefer;
+///                timeout, which applies to each distkv_scan_next), NULL for all keys. Read during the call
+///                only.
 /// @param scan    Receives the scan, NULL on failure. Free it with distkv_scan_free, before or after the client;
-///                once that is closed, distkv_scan_next answers DISTKV_CLOSED as soon as it needs more than it has
-///                read.
+///                once that is closed, distkv_scan_next returns DISTKV_CLOSED as soon as it needs another page.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT (such as a prefix together with a start), DISTKV_CLOSED,
 /// DISTKV_FORKED, DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
@@ -61,19 +60,20 @@ pub extern "C" fn distkv_client_scan(
     })
 }
 
-/// The next pair of a scan. Blocks now and then, while the next pairs are read.
+/// Returns the next pair of a scan. Blocks when it must fetch a page.
 ///
-/// What it lends is not to be freed, and is valid until the next call of distkv_scan_next on the same scan, or
-/// until distkv_scan_free; neither distkv_scan_close nor the end of the client or node ends it.
+/// The key and value are borrowed; do not free them. They are valid until the next distkv_scan_next on this scan
+/// or distkv_scan_free, even if the scan, client or node is closed.
 ///
-/// @param found    Receives whether there was one more pair; false at the end, where it stays, and on failure.
-/// @param key      Receives the key, lent; empty if there is none. May be NULL.
-/// @param value    Receives the value, lent; empty if there is no pair, and in a scan of keys only. May be NULL.
+/// @param found    Receives whether there was one more pair; false once the scan is exhausted and on failure.
+/// @param key      Receives the key, borrowed; empty if there is none. May be NULL.
+/// @param value    Receives the value, borrowed; empty if there is no pair, and in a keys-only scan. May be
+///                 NULL.
 /// @param revision Receives the revision that wrote the value, 0 if there is none. May be NULL.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_OVERLOADED,
-/// DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_CORRUPTION,
-/// DISTKV_UNSUPPORTED (the node is of an older version), DISTKV_INTERNAL. After a failure it may be called again,
-/// and goes on where it was. For one thread at a time; others wait.
+/// DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_CORRUPTION, DISTKV_UNSUPPORTED
+/// (the node runs an older version), DISTKV_INTERNAL. After a failure it may be called again, and resumes at the
+/// same position. For one thread at a time; others wait.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_scan_next(
     scan: *const distkv_scan,
@@ -106,11 +106,11 @@ pub extern "C" fn distkv_scan_next(
     })
 }
 
-/// The next pairs of a scan in one piece: as many as it has at hand, about a thousand, or else reads. Blocks if it
-/// must read. It may take turns with distkv_scan_next, and ends what that has lent.
+/// Returns the buffered pairs of a scan, about a thousand, or blocks to fetch the next page. It may be mixed
+/// with distkv_scan_next, and invalidates the slices that function returned.
 ///
-/// @param answers Receives the pairs, in their order, NULL on failure; at the end of the scan there are none, and only
-///                there. distkv_answers_key, distkv_answers_value and distkv_answers_revision read them. Free them with
+/// @param answers Receives the pairs, in order, NULL on failure; empty only at the end of the scan.
+///                distkv_answers_key, distkv_answers_value and distkv_answers_revision read them. Free them with
 ///                distkv_answers_free.
 /// @return As distkv_scan_next. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -125,10 +125,10 @@ pub extern "C" fn distkv_scan_next_many(
     })
 }
 
-/// Begins distkv_scan_next_many and returns at once. The next one is to be begun when this one is over. What it finds
-/// is not lost if it is not taken: it comes again.
+/// Asynchronous form of distkv_scan_next_many. Wait for it to complete before starting another. Pairs that are
+/// not taken are returned by the next call.
 ///
-/// @return A future, never NULL; distkv_future_get_answers has its result. For one thread at a time.
+/// @return A future, never NULL; distkv_future_get_answers returns its result. For one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_scan_next_many_async(scan: *const distkv_scan) -> *mut distkv_future {
     distkv_future::begin(|| next_many(scan), |pairs| Ok(found(pairs)))
@@ -148,8 +148,8 @@ fn found(pairs: Vec<Pair>) -> distkv_answers {
     distkv_answers::new(pairs.into_iter().map(Ok).collect(), Answer::Found)
 }
 
-/// Ends a scan before its end: nothing more is read, and later calls of distkv_scan_next answer DISTKV_CLOSED; one
-/// under way ends as it would have. The handle is still to be freed. Closing twice is no error.
+/// Closes a scan early: nothing more is read, and later calls of distkv_scan_next return DISTKV_CLOSED; one in
+/// flight completes normally. The handle must still be freed. Closing twice is not an error.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
@@ -157,8 +157,8 @@ pub extern "C" fn distkv_scan_close(scan: *const distkv_scan) -> *mut distkv_err
     guard::call(|| handles::look(scan, "scan", |scan| scan.scan.close_anywhere(|_| Ok(()))))
 }
 
-/// Frees a scan, and closes it first if that was not done; what it has lent is gone then. NULL does nothing;
-/// neither does a scan made before a fork, in the child. No other thread may be using the handle.
+/// Frees a scan, and closes it first if it is still open; slices borrowed from it become invalid. NULL does
+/// nothing; neither does a scan created before a fork, in the child. No other thread may be using the handle.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_scan_free(scan: *mut distkv_scan) {
     guard::answer((), || {

@@ -1,4 +1,4 @@
-//! A value read, made into another one and put in its place, if nobody came in between.
+//! Exports for atomic read-modify-write with a C callback.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_void;
@@ -14,15 +14,14 @@ use crate::handles::{Out, UserData};
 use crate::options::distkv_options;
 use crate::{guard, handles};
 
-/// An update, as the function sees it that makes the new value. It belongs to the library, and is there until that
-/// function returns.
+/// The context passed to a distkv_change callback. Owned by the library and valid until the callback returns.
 pub struct distkv_update {
     made: Result<Option<Bytes>>,
 }
 
-/// Makes a new value out of the one a key has: it calls distkv_update_put with it, or does not, and then nothing is
-/// changed. It may be called several times, and only what it made last counts. It must return, and not leave by longjmp
-/// or a C++ exception. `found` says whether the key has a value, and `value` is that value, lent until the function
+/// Computes a key's new value and sets it with distkv_update_put; without that call nothing is written. It may
+/// run several times, and only its last result is written. It must return, and not leave by longjmp or a C++
+/// exception. `found` says whether the key has a value, and `value` is that value, borrowed until the function
 /// returns, empty if there is none; `user_data` is what was passed to distkv_client_update.
 pub type distkv_change = Option<
     extern "C" fn(
@@ -33,9 +32,8 @@ pub type distkv_change = Option<
     ),
 >;
 
-/// Says what the new value is. Of several in one call of the function the last one counts. A value that cannot be (such
-/// as one of more than 8 MiB) is refused by distkv_client_update, and nothing is changed then. Only for the thread on which
-/// the function was called.
+/// Sets the new value; the last call within a callback wins. An invalid value, such as one above 8 MiB, makes
+/// distkv_client_update fail without writing. Call it only on the callback's thread.
 ///
 /// @param value 0 bytes to 8 MiB. Copied.
 #[unsafe(no_mangle)]
@@ -50,16 +48,16 @@ pub extern "C" fn distkv_update_put(update: *mut distkv_update, value: distkv_sl
     });
 }
 
-/// Reads the value of a key, has a function make another one of it, and puts that in its place, unless somebody else
-/// has changed it meanwhile: then all over again, within the call's timeout. Blocks until that is safe on a majority of
-/// the key's replicas.
+/// Atomic read-modify-write: reads a key, calls `change`, and writes the result if the key is unchanged. Retries
+/// conflicts within the call's timeout. Blocks until the write is committed by a quorum.
 ///
 /// @param key       1 byte to 16 KiB. Borrowed for the call.
-/// @param change    The function. It is called on this very thread, and may use the client itself.
+/// @param change    The function. It is called on the calling thread, and may use the client itself.
 /// @param user_data Passed to it. May be NULL.
-/// @param options   The call's settings (timeout), NULL for the client's. Read during the call only.
-/// @param revision  Receives the revision of the new value; 0 if the function made none, and on failure. May be NULL.
-/// @return As distkv_client_put; DISTKV_CONFLICT if others came in between 1000 times or until the time was up.
+/// @param options   Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param revision  Receives the revision of the new value; 0 if the function set none, and on failure. May be
+///                  NULL.
+/// @return As distkv_client_put; DISTKV_CONFLICT after 1000 conflicts, or if conflicts last until the timeout.
 /// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_update(
@@ -82,14 +80,14 @@ pub extern "C" fn distkv_client_update(
     })
 }
 
-/// Begins distkv_client_update and returns at once, when the key is copied. The arguments are the same, but for
-/// `release`. The function is called where callbacks are, see distkv_future_on_ready: it may take its time, but others
-/// wait for their turn behind it, and whatever would have to wait answers DISTKV_WOULD_DEADLOCK.
+/// Asynchronous form of distkv_client_update, with the additional argument `release`. Copies the key before it
+/// returns. `change` runs on the callback thread (see distkv_future_on_ready), where it may block but delays
+/// other callbacks. Library calls that would block return DISTKV_WOULD_DEADLOCK there.
 ///
-/// @param release Called with `user_data` when that is not needed any more, exactly once, whatever ends the call; after
-///                distkv_future_cancel the function may still be at work. On the same thread as the function, or on
-///                this one before the call returns, if it is refused. May be NULL.
-/// @return A future, never NULL; distkv_future_get_revision has its result. Thread-safe.
+/// @param release Called exactly once with `user_data` when it is no longer needed, however the call ends;
+///                `change` may still be running after distkv_future_cancel. Runs on the same thread as `change`,
+///                or on the calling thread before this returns if the call is rejected. May be NULL.
+/// @return A future, never NULL; distkv_future_get_revision returns its result. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_update_async(
     client: *const distkv_client,

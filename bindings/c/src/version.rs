@@ -1,17 +1,17 @@
-//! Which library this is, and which ABI it speaks.
+//! The library version, and the check that the library supports the caller's ABI version.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
 
 use kvcore::api::{Error, Kind, Result};
 
-/// The version of the ABI this header describes: +1 whenever something is added. The macros
-/// distkv_node_open and distkv_client_open pass it on, so that a library older than the header
-/// answers DISTKV_UNSUPPORTED instead of doing something else than was meant.
+/// The version of the ABI this header describes, incremented with every addition. The macros distkv_node_open
+/// and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
+/// of misbehaving.
 pub const DISTKV_API_VERSION: u32 = 2;
 
-/// The version of the library, such as "0.1.0". Static text: valid for ever, not to be freed. This
-/// function will never change. Thread-safe.
+/// The version of the library, such as "0.1.0". The string is static; do not free it. This function will never
+/// change. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_version() -> *const c_char {
     concat!(env!("CARGO_PKG_VERSION"), "\0").as_ptr().cast()

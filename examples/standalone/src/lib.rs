@@ -1,16 +1,15 @@
-//! `distkv`: a node of distkv as a program of its own, and the verbs for the command line.
+//! The `distkv` program: a standalone node and a command-line client.
 //!
-//! This is all of the program but its first line, so that `python -m distkv` is the same one.
+//! It is a library so that the binary and `python -m distkv` run the same code.
 //!
-//! It is a host like any other: it uses nothing but the API that every program and binding uses.
-//! `serve` starts a node, says on one line of stdout that it is ready, and closes the node when it is
-//! asked to end or has left the cluster. `verify` and `inspect` look at the directory of a node that does not run;
-//! `completion` and `man` tell of the program itself. Everything else connects as a thin client, does one
-//! thing and is gone; `leave`, `status --watch`, `dump` and `load` stay until it is done.
+//! It uses only `kvcore::api`, like any other host. `serve` starts a node, prints one ready line to stdout, and
+//! closes the node on a signal or after it leaves the cluster. `verify` and `inspect` read a stopped node's data
+//! directory; `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
+//! `status --watch`, `dump` and `load` run until their work is complete.
 //!
-//! What a script may rely on: results are on stdout, and nothing else is; errors are on stderr as
-//! `error: Kind: message`; the exit code is 0 for success, 1 for an error and for an absent key, and
-//! 2 for a command line that makes no sense. Who reads a long result may close the pipe: that is no error.
+//! Guarantees for scripts: stdout carries only results. Errors go to stderr as `error: Kind: message`. The exit
+//! status is 0 for success, 1 for an error or an absent key, and 2 for a usage error. Closing the pipe during a
+//! long result is not an error.
 
 mod args;
 mod bulk;
@@ -47,26 +46,25 @@ enum Command {
     Get(commands::kv::Get),
     /// Remove a key, and print `deleted` or `absent`.
     Delete(commands::kv::Delete),
-    /// Print keys with their values, in the order of the keys.
+    /// Print key-value pairs in key order.
     ///
-    /// A line is KEY TAB VALUE. In both a tab is written as \t, a newline as \n, a backslash as \\, and each byte
-    /// that is no UTF-8 as \xHH, in hexadecimal; everything else is as it is. With --json a line is an object,
-    /// in which a key or value that is no UTF-8 is key_base64 or value_base64.
+    /// Each line is KEY TAB VALUE. Tabs are escaped as \t, newlines as \n, backslashes as \\ and non-UTF-8 bytes
+    /// as \xHH. With --json each line is an object, and non-UTF-8 data appears as key_base64 or value_base64.
     Scan(commands::scan::Scan),
-    /// Write keys with their values to a file, in the order of the keys, for `load`.
+    /// Export key-value pairs in key order, for `load`.
     ///
-    /// The lines are those of `scan`: objects by default, or KEY TAB VALUE. What others change meanwhile may be
-    /// in it or not. What fails and may pass is tried again for a minute. If it is broken off, FILE.part stays, and
-    /// --resume goes on behind its last whole line.
+    /// The formats are those of `scan`: JSON by default, or KEY TAB VALUE. A dump is not a point-in-time
+    /// snapshot: it may or may not include concurrent writes. Transient errors are retried for a minute. An
+    /// interrupted dump leaves FILE.part, and --resume continues after its last complete line.
     Dump(commands::dump::Dump),
-    /// Put the pairs that are in a file, as `dump` writes it, and print how many.
+    /// Import key-value pairs written by `dump`, and print their count.
     ///
-    /// Revisions are not looked at. In FILE.progress stands up to where all is acknowledged; --resume goes on
-    /// from there if loading was broken off. A line that makes no sense ends it, with its number, when all before
-    /// it is loaded; where it is mended, --resume goes on with it. If a key is there twice, its last line counts.
-    /// What fails and may pass is tried again for a minute.
+    /// Revisions in the file are ignored. If a key occurs twice, its last line wins. Transient errors are
+    /// retried for a minute. FILE.progress records the acknowledged offset, from which --resume continues an
+    /// interrupted load. At an invalid line, the command loads all earlier lines and fails with the line number;
+    /// fix the line and use --resume.
     Load(commands::load::Load),
-    /// Show what the node that answers knows of itself and its cluster.
+    /// Show the status of the responding node and its cluster.
     Status(commands::status::Status),
     /// Check that every member answers and every replica is up to date; exit 1 if not.
     Health(commands::health::Check),
@@ -74,41 +72,40 @@ enum Command {
     OkToStop(commands::health::OkToStop),
     /// Show the members of the cluster.
     Members(commands::kv::Members),
-    /// Show who holds and leads how much, and the moves under way.
+    /// Show replicas and leaders per node, and the replica moves in progress.
     Ring(commands::ring::Ring),
-    /// Show which moves are to come, or would be if nodes came or went; changes nothing.
+    /// Show pending replica moves, or simulate adding or removing nodes; changes nothing.
     Plan(commands::plan::Plan),
-    /// Have a node give all it holds to others and leave the cluster; wait until it has left.
+    /// Decommission a node: move its replicas to other nodes and wait until it has left.
     Leave(commands::leave::Leave),
-    /// Remove a node that will not come back; others get its replicas.
+    /// Remove a permanently failed node; its replicas are rebuilt on other nodes.
     Remove(commands::remove::Remove),
-    /// Have a partition led by another of the nodes that hold it.
+    /// Transfer the leadership of a partition to another of its replicas.
     Transfer(commands::transfer::Transfer),
-    /// Change, or show, how eagerly replicas move, and what counts as dead.
+    /// Show or change the settings for rebalancing and dead node detection.
     Tune(commands::tune::Tune),
-    /// Let no more moves begin; those under way are finished.
+    /// Pause rebalancing; moves in progress still finish.
     Pause(commands::tune::Pause),
-    /// Let moves begin again.
+    /// Resume rebalancing.
     Resume(commands::tune::Resume),
     /// Show or raise the feature level, after upgrading the nodes.
     #[command(subcommand)]
     Upgrade(commands::upgrade::Upgrade),
-    /// Check the data directory of a node that does not run; exit 1 on damage.
+    /// Check the data directory of a stopped node; exit 1 on corruption.
     #[cfg(feature = "rocksdb")]
     Verify(commands::offline::Verify),
-    /// Show what is in the data directory of a node that does not run.
+    /// Summarize the data directory of a stopped node.
     #[cfg(feature = "rocksdb")]
     Inspect(commands::offline::Inspect),
-    /// Print what a shell needs to complete the command line of distkv.
+    /// Print a shell completion script.
     Completion(commands::completion::Completion),
-    /// Print the manual, or write all its pages.
+    /// Print the main man page, or write all man pages to a directory.
     Man(commands::man::Manual),
 }
 
-/// Does what a command line says, whose first word is the program's name; what the process is to exit with.
+/// Runs a command line, whose first argument is the program name, and returns the exit status.
 ///
-/// It writes to stdout and stderr, and `serve` answers SIGTERM and SIGINT while it runs: call it in a process that
-/// has nothing else to do.
+/// Writes to stdout and stderr, and `serve` handles SIGTERM and SIGINT, so call it in a dedicated process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     let command = match CommandLine::try_parse_from(arguments) {
         Ok(line) => line.command,

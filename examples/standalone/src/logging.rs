@@ -1,4 +1,4 @@
-//! Where the library's events go: to stderr, as lines, as far as `DISTKV_LOG` lets them.
+//! Logs to stderr, filtered by `DISTKV_LOG`.
 
 use kvcore::api::{Error, Kind, Result};
 use tracing_subscriber::EnvFilter;
@@ -23,7 +23,7 @@ pub fn begin(default: &str) -> Result<()> {
     let wanted = std::env::var(VARIABLE).unwrap_or_default();
     let wanted = if wanted.is_empty() { default } else { &wanted };
     let filter = EnvFilter::try_new(wanted).map_err(|error| {
-        Error::new(Kind::InvalidArgument, "log filter does not parse")
+        Error::new(Kind::InvalidArgument, "invalid log filter")
             .with("variable", VARIABLE)
             .with("value", wanted)
             .because(error)
@@ -35,5 +35,5 @@ pub fn begin(default: &str) -> Result<()> {
         .with_ansi(false)
         .with_span_events(ends)
         .try_init()
-        .map_err(|error| Error::internal("the log cannot be set up").because(error))
+        .map_err(|error| Error::internal("cannot initialize logging").because(error))
 }

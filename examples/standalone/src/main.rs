@@ -1,4 +1,4 @@
-//! The program `distkv`: see the library beside it.
+//! Entry point of the `distkv` binary. The implementation is in `lib.rs`.
 
 use std::process::ExitCode;
 

@@ -1,8 +1,8 @@
-//! What glibc keeps of the memory that the program has given back.
+//! Tunes glibc's allocator to return freed memory to the operating system.
 //!
-//! Left alone it keeps eight heaps for each processor, and in them what was taken in large pieces once one
-//! of that size was given back. A node takes memory on some threads and gives it back on others, so holes gather in all of
-//! them, and after some hours a process is as large again as what it holds. The library leaves this to its host.
+//! By default glibc keeps up to eight arenas per core, and raises its mmap threshold when a large block is
+//! freed. A node allocates and frees on different threads, so all arenas fragment, and after some hours the
+//! process is twice the size of its live data. The library leaves allocator tuning to its host.
 
 /// Has glibc keep less. To be called before there is a second thread.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -38,7 +38,7 @@ pub(crate) fn give_back() {
     // SAFETY: it may be called at any time, on any thread.
     #[allow(unsafe_code)]
     let given = unsafe { libc::malloc_trim(0) };
-    tracing::debug!(given = given == 1, took = ?begun.elapsed(), "holes in the memory were given back");
+    tracing::debug!(given = given == 1, took = ?begun.elapsed(), "trimmed the heap");
 }
 
 /// Other allocators do it by themselves.

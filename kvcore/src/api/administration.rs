@@ -1,4 +1,4 @@
-//! What people and their tools ask of a cluster as a whole.
+//! Cluster administration methods of `Client`: status, membership, rebalancing and upgrades.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::types::config::{Retune, Tuning, weight_milli};
 use crate::types::{Error, Kind, NodeId, PartitionId, Result};
 
 impl Client {
-    /// What the node that answers knows of itself and its cluster.
+    /// Returns the status of the responding node and its cluster.
     ///
     /// # Errors
     /// `Unavailable`, `Closed`, `Cancelled`.
@@ -27,24 +27,23 @@ impl Client {
         self.report(false, |report| Ok(report.members))
     }
 
-    /// Who holds and leads how much, and the moves under way.
+    /// Returns replicas and leaders per node, and the replica moves in progress.
     ///
     /// # Errors
     /// As [`status`](Client::status); `Unsupported` from a node of an older version.
     pub fn ring(&self) -> Op<RingStatus> {
         self.report(true, |report| {
             report.ring.ok_or_else(|| {
-                Error::new(Kind::Unsupported, "the node does not know how to tell of the ring")
+                Error::new(Kind::Unsupported, "the node does not support ring status; upgrade it")
             })
         })
     }
 
-    /// Which moves are to come; or would be, if these newcomers came and those members left. Changes
-    /// nothing.
+    /// Returns the rebalance plan, assuming that the given nodes join and leave. Changes nothing.
     ///
     /// # Errors
-    /// `NotFound` for a node that is no member, `InvalidArgument` for a weight out of range or if nobody
-    /// would be left; as [`status`](Client::status).
+    /// `NotFound` for a node that is not a member, `InvalidArgument` for a weight out of range or if no node
+    /// would remain; as [`status`](Client::status).
     pub fn plan(
         &self,
         with: Vec<Newcomer>,
@@ -67,29 +66,27 @@ impl Client {
         })
     }
 
-    /// Has a member leave: its replicas go to others, then it is removed, and ends. This returns when that
-    /// is decided; [`ring`](Client::ring) shows how far it is. Asking again changes nothing.
+    /// Decommissions a member: its replicas move to other nodes, then it is removed and stops. Completes when
+    /// the request is committed; [`ring`](Client::ring) shows progress. Idempotent.
     ///
     /// # Errors
-    /// `NotFound`; `InvalidArgument` if nobody would be left to hold what it holds, or if it is needed while
+    /// `NotFound`; `InvalidArgument` if no node would remain to hold its replicas, or if it is needed while
     /// others are down; `Unavailable`, `Timeout`, `Closed`, `Cancelled`.
     pub fn leave(&self, node: NodeId, options: CallOptions) -> Op<()> {
         self.manage(manage::Action::Leave(message::Leave { node: node.0 }), &options)
     }
 
-    /// Removes a member that will not come back; others get its replicas. It never becomes a member again
-    /// under that id.
+    /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
     ///
     /// # Errors
-    /// `NotFound`; `InvalidArgument` if the node is up, if it has the last copy of something, or if a
-    /// majority of some partition's replicas would be lost with it, unless `force` is set; as
-    /// [`leave`](Client::leave).
+    /// `NotFound`; `InvalidArgument` if the node is up, if it has the last copy of any data, or if a partition
+    /// would lose its quorum, unless `force` is set; as [`leave`](Client::leave).
     pub fn remove(&self, node: NodeId, force: bool, options: CallOptions) -> Op<()> {
         self.manage(manage::Action::Remove(message::Remove { node: node.0, force }), &options)
     }
 
-    /// Has a partition led by another one of the nodes that hold it, as long as leaders stay evenly spread.
-    /// This returns when that is decided; the leader follows within a moment, once the node is up to date.
+    /// Transfers a partition's leadership to another replica, as long as leaders stay balanced. Completes when
+    /// the request is committed; the transfer follows once the target has caught up.
     ///
     /// # Errors
     /// `NotFound` if there is no such partition or the node does not hold it; as [`leave`](Client::leave).
@@ -98,7 +95,7 @@ impl Client {
         self.manage(manage::Action::Transfer(transfer), &options)
     }
 
-    /// Changes how eagerly the cluster moves replicas, and what it takes for dead; what it is then.
+    /// Changes the settings for rebalancing and dead node detection, and returns the resulting settings.
     ///
     /// # Errors
     /// `InvalidArgument` naming a setting out of range; as [`leave`](Client::leave).
@@ -199,5 +196,5 @@ impl Client {
 }
 
 fn unexpected() -> Error {
-    Error::internal("a question was answered with something else")
+    Error::internal("unexpected response type for an admin request")
 }

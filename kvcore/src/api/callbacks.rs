@@ -1,9 +1,9 @@
-//! Callbacks that may take their time.
+//! Runs callbacks that may block, away from the runtime's worker threads.
 //!
-//! What others want to be called back with may wait for a lock or for a disk. The threads of a node must not:
-//! they keep its clusters' leaders alive. So such callbacks wait in a row of their runtime, and one thread at a
-//! time, out of those that the runtime keeps for blocking work, goes through it. It ends with the runtime, and
-//! each callback runs, whatever happens: whoever drops the turn instead of running it runs the row.
+//! A user callback may wait for a lock or a disk, but workers must stay free to keep Raft leaders alive. Each
+//! runtime therefore queues such callbacks, and one thread of its blocking pool at a time drains the queue.
+//! Every callback runs: if the runtime shuts down and drops the drain task, the dropping thread drains the
+//! queue.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

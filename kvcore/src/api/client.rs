@@ -1,4 +1,4 @@
-//! The handle with the verbs.
+//! `Client`: key-value operations through an in-process node or over the network.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub struct Entry {
     pub value: Bytes,
     /// The revision of its partition when it was written.
     pub revision: Revision,
-    /// How it was read: as was asked for, or better.
+    /// The consistency level of the read: the requested one or stronger.
     pub consistency: Consistency,
 }
 
@@ -39,15 +39,15 @@ impl Entry {
     }
 }
 
-/// What one change of a batch came to.
+/// The result of one change in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changed {
-    /// The key has a new value, of this revision.
+    /// The value was written.
     Put {
         /// The revision of the new value.
         revision: Revision,
     },
-    /// The key is gone.
+    /// The key was deleted, or was already absent.
     Deleted {
         /// Whether it existed.
         existed: bool,
@@ -61,7 +61,7 @@ impl TryFrom<Outcome> for Changed {
         match outcome {
             Outcome::Put { revision } => Ok(Changed::Put { revision }),
             Outcome::Deleted { existed } => Ok(Changed::Deleted { existed }),
-            _ => Err(Error::internal("a change was answered with something else")),
+            _ => Err(Error::internal("unexpected response type for a write")),
         }
     }
 }
@@ -83,7 +83,7 @@ impl Waiter for Put {
     }
 }
 
-/// A handle with the verbs: over a node in this process, or over the network. Cheap to clone, usable
+/// A handle for key-value operations, through an in-process node or over the network. Cheap to clone, usable
 /// from any thread; all clones share one session and are closed together.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
@@ -103,13 +103,12 @@ struct Inner {
 }
 
 impl Client {
-    /// Connects a thin client to a cluster through any of the members at `endpoints`
-    /// (`host:port`, several separated by commas). The client finds the others itself, and stays with
-    /// the cluster it found.
+    /// Connects a thin client to a cluster through any of the members at `endpoints` (`host:port`, several
+    /// separated by commas). The client discovers the other members and stays bound to that cluster.
     ///
     /// # Errors
-    /// `InvalidArgument` for an endpoint that does not parse; `Unavailable` if none answers within the
-    /// connect timeout.
+    /// `InvalidArgument` for an endpoint that does not parse; `Unavailable` if none answers within the connect
+    /// timeout.
     pub fn connect(endpoints: &str, options: ClientOptions) -> Op<Client> {
         let endpoints: Vec<String> =
             endpoints.split(',').map(|endpoint| endpoint.trim().to_owned()).collect();
@@ -167,12 +166,12 @@ impl Client {
         }))
     }
 
-    /// Sets the value of a key; the new revision. With `if_revision` or `if_absent`, only if that holds.
+    /// Sets the value of a key and returns the new revision. `if_revision` or `if_absent` makes it conditional.
     ///
     /// # Errors
-    /// `Conflict` with the revision in force, if the condition does not hold, and nothing has changed;
-    /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`,
-    /// `StorageFull`, `Closed`, `Cancelled`, `SessionExpired`, `Internal`.
+    /// `Conflict` with the current revision if the condition fails, in which case nothing is written;
+    /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `StorageFull`,
+    /// `Closed`, `Cancelled`, `SessionExpired`, `Internal`.
     pub fn put(&self, key: Bytes, value: Bytes, options: CallOptions) -> Op<Revision> {
         let (condition, timeout) = (options.condition(), self.timeout(&options));
         let (key, value) = match condition {
@@ -202,11 +201,10 @@ impl Client {
         Ok(put)
     }
 
-    /// The value of a key with its revision; nothing if it is absent.
+    /// Returns the value and revision of a key, or `None` if it is absent.
     ///
     /// # Errors
-    /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `Closed`,
-    /// `Cancelled`.
+    /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`.
     pub fn get(&self, key: Bytes, options: CallOptions) -> Op<Option<Entry>> {
         let (freshness, timeout) = (options.freshness(), self.timeout(&options));
         // It may need nobody but a replica in this process.
@@ -217,7 +215,7 @@ impl Client {
         self.begin(get, at_once)
     }
 
-    /// Removes a key; whether it existed. With `if_revision`, only if it has that revision.
+    /// Deletes a key and returns whether it existed. `if_revision` makes it conditional.
     ///
     /// # Errors
     /// As [`put`](Client::put).
@@ -226,14 +224,13 @@ impl Client {
         self.start(move |client| async move { client.delete(key, condition?, timeout).await })
     }
 
-    /// The values of many keys: one answer for each, in their order. Those of one partition are of one moment, as
-    /// far as they take no more than 4 MiB.
+    /// Reads many keys and returns one result per key, in order. Keys of one partition are read from one
+    /// point-in-time view, up to 4 MiB.
     ///
     /// # Errors
-    /// Of the call as a whole, with nothing asked: `InvalidArgument` (empty key, or a condition among the
-    /// options), `TooLarge` (above 10,000 keys), `Overloaded`, `Closed`, `Cancelled`. What became of one key
-    /// is its own answer: as [`get`](Client::get), and `TooLarge` for those that would have brought all values
-    /// together above 256 MiB.
+    /// For the whole call, with nothing read: `InvalidArgument` (empty key, or a condition among the options),
+    /// `TooLarge` (above 10,000 keys), `Overloaded`, `Closed`, `Cancelled`. Per key: as [`get`](Client::get),
+    /// and `TooLarge` for values that would take the total above 256 MiB.
     pub fn get_many(
         &self,
         keys: Vec<Bytes>,
@@ -247,7 +244,7 @@ impl Client {
         })
     }
 
-    /// Sets the values of many keys; the new revision of each, in their order. As [`batch`](Client::batch).
+    /// Sets the values of many keys and returns their new revisions, in order. As [`batch`](Client::batch).
     ///
     /// # Errors
     /// As [`batch`](Client::batch).
@@ -265,14 +262,13 @@ impl Client {
         })
     }
 
-    /// Makes many changes; what each came to, in their order. Those to keys of one partition are made in their
-    /// order, as one step: all of them or none, and nobody sees a part. Partitions are independent of each
-    /// other: some may be changed and others not. There are no conditions.
+    /// Applies many changes and returns one result per change, in order. Changes within one partition are
+    /// applied atomically and in order. A batch is not atomic across partitions. Conditions are not supported.
     ///
     /// # Errors
-    /// Of the call as a whole, with nothing changed: `InvalidArgument` (empty key, or a condition among the
+    /// For the whole call, with nothing changed: `InvalidArgument` (empty key, or a condition among the
     /// options), `TooLarge` (above 10,000 changes or 16 MiB), `Overloaded`, `Closed`; `Cancelled`, where some
-    /// may have been made. What became of one change is its own answer: as [`put`](Client::put).
+    /// may have been made. Per change: as [`put`](Client::put).
     pub fn batch(&self, changes: Vec<Change>, options: CallOptions) -> Op<Vec<Result<Changed>>> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
@@ -282,7 +278,7 @@ impl Client {
         })
     }
 
-    /// All keys of a range in order, out of all partitions. Nothing is asked before the first
+    /// Creates an ordered scan of a key range across all partitions. Nothing is read before the first
     /// [`Scan::next`].
     ///
     /// # Errors
@@ -292,9 +288,8 @@ impl Client {
         Ok(Scan::new(self.clone(), self.0.client.clone(), query))
     }
 
-    /// Closes the client: calls under way end with `Cancelled`, later ones with `Closed`. Closing
-    /// twice is no error. Other clients and the node, if there is one in this process, go on. Blocks
-    /// for a moment while links are closed.
+    /// Closes the client: calls in flight fail with `Cancelled`, later ones with `Closed`. Idempotent. Other
+    /// clients and the in-process node are unaffected. Blocks briefly while connections close.
     pub fn close(&self) {
         self.0.close();
     }
@@ -381,7 +376,7 @@ impl Client {
         tokio::select! {
             result = work => result,
             _ = closed.wait_for(|closed| *closed) => {
-                Err(Error::new(Kind::Cancelled, "the client was closed with the call under way"))
+                Err(Error::new(Kind::Cancelled, "the client was closed with the call in flight"))
             }
         }
     }

@@ -1,14 +1,13 @@
-//! What happens to this library in a forked child. One of the few places with `unsafe`.
+//! Fork detection and safe exit of a forked child. Uses `unsafe`.
 //!
-//! A fork copies the memory but not the threads: nothing that was started before it works in the
-//! child. So the child counts a new generation, by which handles of the parent are told apart: they
-//! answer `Forked`, and what they hold is leaked rather than torn down.
+//! A fork copies memory but not threads, so nothing started before it works in the child. The child increments a
+//! generation counter that identifies inherited handles: they return `Forked`, and their resources are leaked
+//! instead of dropped.
 //!
-//! One thing tears itself down all the same: RocksDB, at exit, joins background threads that the child
-//! does not have, which is undefined and crashes in practice. A child therefore leaves by an exit
-//! handler of ours, which flushes the C streams and ends the process with its status before RocksDB's
-//! is reached. Handlers that the child registers itself have run by then; those registered before the
-//! fork are the parent's, and do not run.
+//! At exit RocksDB joins background threads that the child does not have, which is undefined behaviour and
+//! crashes in practice. The child therefore installs an exit handler that flushes the C streams and ends the
+//! process with its exit status before RocksDB's handler runs. Handlers that the child registered have run by
+//! then; those registered before the fork belong to the parent and do not run.
 
 use std::ffi::{c_int, c_void};
 use std::sync::Once;
@@ -28,7 +27,10 @@ pub(super) fn watch() {
         // child of a fork; it is a function of this library, which is never unloaded.
         let failed = unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
         if failed != 0 {
-            tracing::warn!(error = failed, "forks of this process will not be noticed");
+            tracing::warn!(
+                error = failed,
+                "cannot register the fork handler; forks will not be detected"
+            );
         }
     });
 }
@@ -43,25 +45,24 @@ pub(super) fn has_engine() -> Result<()> {
     match ENGINE.compare_exchange(0, here, Ordering::AcqRel, Ordering::Acquire) {
         Err(there) if there != here => Err(Error::new(
             Kind::Forked,
-            "the process was forked from one that had a node on disk, and cannot have one: start it anew",
+            "cannot open a node on disk in a process forked from one that had one; spawn a new process instead",
         )),
         _ => Ok(()),
     }
 }
 
-/// The process that something was made in, to tell it from a child that was forked and has a copy. Cheap: no call of the
-/// system's.
+/// Identifies the process that created a value, to detect use in a forked child without a system call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Process(u64);
 
 impl Process {
-    /// This one.
+    /// The current process.
     pub fn current() -> Process {
         watch();
         Process(generation())
     }
 
-    /// Whether this is still that process.
+    /// Whether this is the current process; false in a forked child.
     pub fn is_current(self) -> bool {
         self.0 == generation()
     }

@@ -1,4 +1,4 @@
-//! One running member of a cluster, in this process.
+//! `Node`: starts and stops an in-process cluster member, and owns its runtime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +30,8 @@ fn threads() -> usize {
     (std::thread::available_parallelism().map_or(1, usize::from) / 2).clamp(1, 8)
 }
 
-/// A node: it holds replicas, votes, and serves anyone. Cheap to clone, usable from any thread; it
-/// runs until it is closed or its last handle is dropped.
+/// A node: it holds replicas, votes, and serves clients. Cheap to clone, usable from any thread; it runs until
+/// it is closed or its last handle is dropped.
 #[derive(Clone)]
 pub struct Node(Arc<Inner>);
 
@@ -63,15 +63,15 @@ struct Running {
 }
 
 impl Node {
-    /// Starts a node; finished once it is a member of a cluster and can serve. An operation that fails
-    /// or is cancelled leaves nothing running and releases the directory and the port: one that is cancelled while
-    /// it reads back a long log is over when it has.
+    /// Starts a node. Completes once it is a cluster member and can serve requests. On failure or cancellation
+    /// nothing is left running, and the directory and port are released. Cancellation waits for a log replay in
+    /// progress to finish.
     ///
     /// # Errors
-    /// `InvalidArgument` (an option out of range, an address in use, a directory in use by another
-    /// process, settings other than the cluster's), `WrongCluster` (the directory belongs to another
-    /// cluster than the members to join), `Unavailable` (nobody to join answered in time), `Forked` (a node on
-    /// disk in a child of a process that had one), `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
+    /// `InvalidArgument` (an option out of range, an address in use, a directory in use, settings that differ
+    /// from the cluster's), `WrongCluster` (the directory belongs to another cluster than the members to join),
+    /// `Unavailable` (no member to join responded in time), `Forked` (a node on disk in a child of a process
+    /// that had one), `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
     pub fn start(mut config: NodeConfig) -> Op<Node> {
         config.start_timeout = config.start_timeout.min(LONGEST_START);
         if let Err(error) = config.validate() {
@@ -133,17 +133,17 @@ impl Node {
         self.0.cluster
     }
 
-    /// Where it listens: `host:port`, with the port that was picked if none was asked for.
+    /// The listen address as `host:port`, including an automatically assigned port.
     pub fn listen_address(&self) -> String {
         self.0.listen.clone()
     }
 
-    /// What others are told to dial.
+    /// The address advertised to other nodes and clients.
     pub fn address(&self) -> String {
         self.0.address.clone()
     }
 
-    /// A client over this node: no network between them.
+    /// Returns an in-process client of this node.
     ///
     /// # Errors
     /// `Closed`.
@@ -158,7 +158,7 @@ impl Node {
         Ok(Client::over(peer, inner.partitions, inner.handle.clone(), limits, closed))
     }
 
-    /// What the node knows of itself and its cluster.
+    /// Returns the status of the node and its cluster.
     ///
     /// # Errors
     /// `Closed`.
@@ -169,13 +169,12 @@ impl Node {
         }
     }
 
-    /// Has this node leave its cluster: what it holds goes to others, then it is removed. Finished once it is
-    /// a member no longer, however long that takes; it is to be closed then. Cancelling ends the wait, not the
-    /// leaving.
+    /// Decommissions this node: its replicas move to other nodes, then it is removed. Completes, with no
+    /// timeout, once it is no longer a member; close it then. Cancelling stops only the wait.
     ///
     /// # Errors
-    /// `InvalidArgument` if nobody would be left to hold what it holds, or if it is needed while others are
-    /// down; `Unavailable` if that cannot be decided in time; `Closed`, `Cancelled`.
+    /// `InvalidArgument` if no node would remain to hold its replicas, or if it is needed while others are down;
+    /// `Unavailable` if the request cannot be committed in time; `Closed`, `Cancelled`.
     pub fn leave(&self) -> Op<()> {
         let client = match self.client() {
             Ok(client) => client,
@@ -189,11 +188,11 @@ impl Node {
         })
     }
 
-    /// Finished once the node is a member of its cluster no longer, because it left or was removed, whoever
-    /// asked for that, or cannot go on. It serves nothing from then on, and is to be closed.
+    /// Completes once the node has left the cluster, was removed, or has failed fatally. It then serves no
+    /// requests and should be closed.
     ///
     /// # Errors
-    /// `Corruption` if its disk turned out to be damaged as a whole; `Closed` when it is closed before that, `Cancelled`.
+    /// `Corruption` if its storage as a whole is corrupt; `Closed` when it is closed before that, `Cancelled`.
     pub fn departed(&self) -> Op<()> {
         if let Err(error) = self.client() {
             return Op::ready(Err(error));
@@ -205,13 +204,13 @@ impl Node {
         Op::spawn(&self.0.handle, gone(departed, closed))
     }
 
-    /// Stops the node: no more calls are taken, those under way end, everything acknowledged is on
-    /// disk, all threads are gone, and directory and port are free, whoever still holds clients of the
-    /// node. Blocks until then. Closing again, or from several threads at once, comes to the same.
+    /// Stops the node. Blocks until calls in flight have ended, all acknowledged writes are on disk, all threads
+    /// have exited, and the directory and port are released, even if clients of the node still exist. Repeated
+    /// and concurrent calls return the same result.
     ///
     /// # Errors
-    /// What went wrong while closing; the node is closed all the same. `WouldDeadlock` inside a
-    /// callback or a task of an asynchronous runtime, which may not block: nothing is closed.
+    /// Any shutdown error; the node is closed regardless. `WouldDeadlock` inside a callback or a task of an
+    /// asynchronous runtime, which may not block: nothing is closed.
     pub fn close(&self) -> Result<()> {
         self.0.close()
     }

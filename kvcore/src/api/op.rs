@@ -1,4 +1,4 @@
-//! One operation under way.
+//! `Op`: the handle of an asynchronous operation. It always completes, and yields its result at most once.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -27,11 +27,11 @@ thread_local! {
     static IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
 }
 
-/// An operation under way, and later its result, which can be taken once.
+/// An asynchronous operation, whose result can be taken once.
 ///
-/// It always finishes: by its deadline, by [`cancel`](Op::cancel), or when what it runs on is closed,
-/// so that no waiter hangs. Dropping it neither cancels nor waits: the operation goes on and its
-/// result is thrown away, or put back where it came from where that makes a difference.
+/// It always completes: by its deadline, by [`cancel`](Op::cancel), or when its node or client closes. Dropping
+/// it neither cancels nor waits. The operation continues and its result is discarded, except that a result that
+/// must not be lost, such as a scan page, is returned to its source.
 pub struct Op<T> {
     shared: Arc<Shared<T>>,
     work: Work,
@@ -155,18 +155,18 @@ impl<T: Send + 'static> Op<T> {
         }
     }
 
-    /// An operation that is over before it began, for a caller who is refused at the door.
+    /// Creates a completed operation, for example to report an invalid argument.
     pub fn ready(result: Result<T>) -> Op<T> {
         let shared = Shared::pending(None);
         shared.finish(result);
         Op { shared, work: Work::Done }
     }
 
-    /// Blocks until the result is there, and takes it.
+    /// Blocks until the operation completes, and takes the result.
     ///
     /// # Errors
-    /// The operation's own; `WouldDeadlock` inside a callback of [`on_ready`](Op::on_ready): the operation goes on then,
-    /// as if it had been dropped. [`may_wait`] tells before anything is begun.
+    /// The operation's own; `WouldDeadlock` inside a callback of [`on_ready`](Op::on_ready): the operation then
+    /// continues, as if it had been dropped. [`may_wait`] checks this in advance.
     pub fn wait(self) -> Result<T> {
         loop {
             if let Some(result) = self.wait_for(LONGEST) {
@@ -175,8 +175,7 @@ impl<T: Send + 'static> Op<T> {
         }
     }
 
-    /// Blocks for at most that long, and for a year at most; the result if it is there by then, and
-    /// takes it.
+    /// Waits up to the given timeout (capped at a year), and takes the result if it is ready.
     pub fn wait_for(&self, patience: Duration) -> Option<Result<T>> {
         match self.state_within(patience) {
             Ok(mut state) => take(&mut state),
@@ -184,8 +183,8 @@ impl<T: Send + 'static> Op<T> {
         }
     }
 
-    /// Blocks for at most that long, and for a year at most; whether the result is there by then. It is not
-    /// taken.
+    /// Waits up to the given timeout (capped at a year), and returns whether the result is ready, without taking
+    /// it.
     ///
     /// # Errors
     /// `WouldDeadlock` inside a callback of [`on_ready`](Op::on_ready).
@@ -207,21 +206,21 @@ impl<T: Send + 'static> Op<T> {
         Ok(state)
     }
 
-    /// Whether the result is there.
+    /// Whether the operation has completed.
     pub fn is_ready(&self) -> bool {
         !matches!(*self.shared.state.lock(), State::Pending { .. })
     }
 
-    /// Calls back once, when the result is there; at once if it already is. The callback runs on a
-    /// thread of the runtime and must be short. A second callback replaces the first one. A callback
-    /// that panics is logged, and harms nobody else.
+    /// Runs `callback` once on completion, or immediately if already complete. The callback runs on a thread of
+    /// the runtime and must be short. A second callback replaces the first one. A callback that panics is logged
+    /// and has no other effect.
     pub fn on_ready(&self, callback: impl FnOnce() + Send + 'static) {
         self.call_back(Box::new(callback), |callback| callback);
     }
 
-    /// As [`on_ready`](Op::on_ready), for a callback that may take its time: it runs on a thread where nothing but
-    /// such callbacks run, one after the other. One that comes when the threads are ending runs on whichever
-    /// thread ends them. If the result is there already it runs before this returns, on the caller's own thread.
+    /// Like [`on_ready`](Op::on_ready), for a callback that may block. Such callbacks run one at a time on a
+    /// separate thread, or during shutdown on the thread that stops the runtime. If the operation is already
+    /// complete, the callback runs on the calling thread before this returns.
     pub fn on_ready_apart(&self, callback: impl FnOnce() + Send + 'static) {
         self.call_back(Box::new(callback), |callback| {
             Box::new(move || callbacks::run_apart(callback))
@@ -239,7 +238,7 @@ impl<T: Send + 'static> Op<T> {
         run(callback);
     }
 
-    /// What went wrong, if the operation is over and did not succeed. It is not taken.
+    /// Returns the error of a failed operation, without taking the result.
     pub fn error(&self) -> Option<Error> {
         match &*self.shared.state.lock() {
             State::Ready(Err(error)) => Some(error.again()),
@@ -247,13 +246,12 @@ impl<T: Send + 'static> Op<T> {
         }
     }
 
-    /// Takes the result if it is there.
+    /// Takes the result if it is ready.
     pub fn take(&self) -> Option<Result<T>> {
         take(&mut self.shared.state.lock())
     }
 
-    /// Ends the operation with `Cancelled`, unless it is over. What it had asked for may still
-    /// happen.
+    /// Fails the operation with `Cancelled` unless it is complete. A request already sent may still take effect.
     pub fn cancel(&self) {
         self.shared.cancelled.store(true, Ordering::Release);
         match &self.work {
@@ -403,7 +401,7 @@ impl<T> Drop for Finish<T> {
         } else if self.shared.cancelled.load(Ordering::Acquire) {
             cancelled()
         } else {
-            Error::new(Kind::Cancelled, "the operation ended with the node or client it ran on")
+            Error::new(Kind::Cancelled, "the operation's node or client was closed")
         };
         self.shared.finish(Err(error));
     }

@@ -1,4 +1,4 @@
-//! What a caller may say about a client and about one call.
+//! Options for clients, calls and scans.
 
 use std::time::Duration;
 
@@ -7,30 +7,29 @@ use bytes::Bytes;
 use crate::client::{Query, behind};
 use crate::types::{Consistency, Error, Freshness, Kind, Limits, Result, Revision};
 
-/// Who is to answer a read.
+/// Which replica serves a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Prefer {
     /// The leader.
     #[default]
     Leader,
-    /// The replica that is the nearest: the one in this process, or any that a thin client has a link to. It
-    /// asks the leader how far it must be, and answers itself.
+    /// The in-process replica, or any replica that a thin client is connected to. It gets the read index from
+    /// the leader (ReadIndex) and serves the read locally.
     Nearest,
 }
 
 /// Options of one call.
 #[derive(Clone, Debug, Default)]
 pub struct CallOptions {
-    /// How long the call may take; more than a day counts as a day. Default: the client's timeout.
+    /// Timeout of the call, capped at a day. Default: the client's timeout.
     pub timeout: Option<Duration>,
-    /// How fresh a read must be. Default: linearizable.
+    /// Consistency level of a read. Default: linearizable.
     pub consistency: Consistency,
-    /// Who is to answer a read. A stale one is answered by any replica. Default: the leader.
+    /// Which replica serves a read. Any replica may serve a stale read. Default: the leader.
     pub prefer: Prefer,
-    /// Put or delete only if the key has this revision; an absent key has revision 0. Default: whatever it
-    /// has.
+    /// Put or delete only if the key has this revision; an absent key has revision 0. Default: unconditional.
     pub if_revision: Option<Revision>,
-    /// Put only if the key is absent. Default: whether or not it is.
+    /// Put only if the key is absent. Default: false.
     pub if_absent: bool,
 }
 
@@ -49,7 +48,7 @@ impl CallOptions {
             None => Ok(()),
             Some(_) => Err(Error::new(
                 Kind::InvalidArgument,
-                "a condition is for one key, and not for many in one call",
+                "multi-key calls do not support conditions (if_revision, if_absent)",
             )),
         }
     }
@@ -60,11 +59,12 @@ impl CallOptions {
     /// `InvalidArgument` if it must be absent and have a revision.
     pub(super) fn condition(&self) -> Result<Option<Revision>> {
         match (self.if_absent, self.if_revision) {
-            (true, Some(revision)) if revision != 0 => {
-                Err(Error::new(Kind::InvalidArgument, "a key that is absent has no revision")
-                    .with("if_revision", revision)
-                    .with("if_absent", true))
-            }
+            (true, Some(revision)) if revision != 0 => Err(Error::new(
+                Kind::InvalidArgument,
+                "if_absent conflicts with a nonzero if_revision",
+            )
+            .with("if_revision", revision)
+            .with("if_absent", true)),
             (true, _) => Ok(Some(0)),
             (false, condition) => Ok(condition),
         }
@@ -74,23 +74,23 @@ impl CallOptions {
 /// Options of a scan.
 #[derive(Clone, Debug, Default)]
 pub struct ScanOptions {
-    /// Only keys that begin with this. Not together with `start` or `end`.
+    /// Only keys with this prefix. Cannot be combined with `start` or `end`.
     pub prefix: Option<Bytes>,
-    /// From this key on. Default: from the first.
+    /// Start of the range, inclusive. Default: unbounded.
     pub start: Option<Bytes>,
-    /// Up to this key and without it. Default: to the last.
+    /// End of the range, exclusive. Default: unbounded.
     pub end: Option<Bytes>,
-    /// From the end to the start.
+    /// Scan in descending key order.
     pub reverse: bool,
-    /// Without the values.
+    /// Omit the values.
     pub keys_only: bool,
-    /// Pairs at most. Default: all.
+    /// Maximum number of pairs. Default: all.
     pub limit: Option<u64>,
-    /// How long each step may take. Default: the client's timeout.
+    /// Timeout for each page. Default: the client's timeout.
     pub timeout: Option<Duration>,
-    /// How fresh each page must be. Default: linearizable.
+    /// Consistency level of each page. Default: linearizable.
     pub consistency: Consistency,
-    /// Who is to answer. Default: the leaders.
+    /// Which replicas serve the scan. Default: the leaders.
     pub prefer: Prefer,
 }
 
@@ -131,10 +131,9 @@ impl ScanOptions {
 /// Options of a client.
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// How long a call may take that does not say so itself; more than a day counts as a day.
-    /// Default: 5 s.
+    /// Default timeout of calls, capped at a day. Default: 5 s.
     pub timeout: Duration,
-    /// How long connecting may take in all. Default: 5 s.
+    /// Total timeout for connecting. Default: 5 s.
     pub connect_timeout: Duration,
     /// Limits. Default: the highest allowed.
     pub limits: Limits,

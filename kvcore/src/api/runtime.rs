@@ -1,4 +1,4 @@
-//! The threads that everything asynchronous runs on, and who ends them.
+//! Starts and stops tokio runtimes. Each node owns one; thin clients share one that ends with the last client.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A scan under way.
+//! `Scan`: a paginated range scan. A page that is fetched but not taken is returned again.
 
 use std::sync::Arc;
 
@@ -10,15 +10,17 @@ use crate::client;
 pub use crate::client::Pair;
 use crate::types::Consistency;
 
-/// All keys of a range, in their order, bit by bit: nothing is read much further than it is taken.
+/// An ordered, paginated scan of a key range, with bounded read-ahead.
 ///
-/// Each bit of a partition is of one moment of that partition, as fresh as the scan asks for; the moments of
-/// different partitions, and of different bits of one, are not the same. Large values are read one by one when their
-/// turn comes: as fresh as the scan asks for, too, but maybe newer than the bit that their keys came with; a key that
-/// is gone by then is left out. Large are those above 8 MiB shared by all partitions, but never those up to 16 KiB, and
-/// always those above 1 MiB: with 64 partitions, above 128 KiB. A key that is there all along comes
-/// exactly once, whatever else is written, and wherever partitions are led or moved to meanwhile. Cheap to
-/// clone; clones share where it is. Usable from any thread; calls wait for each other.
+/// Each page of a partition comes from one point-in-time view, at the requested consistency level. Different
+/// pages and partitions use different views. A key that exists throughout the scan is returned exactly once,
+/// despite concurrent writes, leader changes and replica moves.
+///
+/// Large values are fetched individually at the same consistency level, so they may be newer than their page; a
+/// key deleted by then is skipped. The threshold is 8 MiB divided by the partition count, clamped to between 16
+/// KiB and 1 MiB: 128 KiB with 64 partitions.
+///
+/// Cheap to clone; clones share the position. Usable from any thread; calls are serialized.
 #[derive(Clone)]
 pub struct Scan {
     client: Client,
@@ -36,14 +38,14 @@ impl Scan {
         Scan { client, scan, reverse, returned: Arc::default(), consistency: Arc::default() }
     }
 
-    /// How what has come so far was read: as the scan asked for, or better; the weakest, if not all of it in the same
-    /// way. None before anything has come, and if nodes of an older version answered.
+    /// The weakest consistency level of the pages read so far: the requested one or stronger. `None` before the
+    /// first page, or if nodes of an older version responded.
     pub fn consistency(&self) -> Option<Consistency> {
         *self.consistency.lock()
     }
 
-    /// The next pairs, up to about a thousand of them; none at the end. After an error it can be called again,
-    /// and goes on where it was; also if what it came to was given up before it was taken.
+    /// Returns the next pairs, up to about a thousand, or none at the end. After an error, or if the result was
+    /// never taken, the next call resumes at the same position.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`, `Corruption`, `Internal`.
@@ -61,7 +63,7 @@ impl Scan {
         self.client.start_kept(work, move |pairs| scan.give_back(pairs))
     }
 
-    /// Takes pairs back that came last and were not wanted: they come next, in their order.
+    /// Pushes back unused pairs from the last page. They are returned next, in order.
     pub fn give_back(&self, pairs: impl IntoIterator<Item = Pair>) {
         let mut returned = self.returned.lock();
         returned.extend(pairs);

@@ -1,4 +1,4 @@
-//! The real clock and the real source of randomness.
+//! The system clocks and random number source that are injected into the core outside simulation.
 
 use std::cell::RefCell;
 use std::mem::ManuallyDrop;

@@ -1,4 +1,4 @@
-//! A value read, made into another one and put in its place, if nobody came in between.
+//! Atomic read-modify-write of one key, as a compare-and-swap loop on its revision.
 
 use std::future::{self, Future};
 use std::sync::Arc;
@@ -15,18 +15,18 @@ use crate::types::{Consistency, Error, Kind, Result, Revision};
 /// A value that was found, and where what is made of it goes.
 type Question = (Option<Entry>, oneshot::Sender<Option<Bytes>>);
 
-/// An update whose caller makes the new values wherever he likes, and takes his time. Dropping it gives it up.
+/// A read-modify-write that the caller drives step by step. Dropping it abandons the update.
 pub struct Update {
     client: Client,
     state: Arc<Mutex<State>>,
 }
 
-/// What an update comes to next.
+/// The next step of an update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A value to make another one of; None if the key is absent.
+    /// The current entry, from which to compute the new value; `None` if the key is absent.
     Found(Option<Entry>),
-    /// It is over: the new revision, or None if nothing was to be changed.
+    /// The update is complete: the new revision, or `None` if no change was requested.
     Over(Option<Revision>),
 }
 
@@ -38,14 +38,14 @@ struct State {
 }
 
 impl Client {
-    /// Reads a value, makes another one of it, and puts that in its place, unless somebody else has changed it
-    /// meanwhile: then all over again, with pauses in between, within the call's timeout and 1000 times at
-    /// most. The new revision, or None if `change` wanted nothing changed. `change` is called on a thread of
-    /// the library and must not block; it may be called several times, and only what it made last counts.
+    /// Reads a value, applies `change`, and writes the result if the key is unchanged. Retries conflicts with
+    /// backoff, within the call's timeout and for at most 1000 attempts. Returns the new revision, or `None` if
+    /// `change` requested no write. `change` runs on a library thread and must not block. It may run several
+    /// times; only its last result is written.
     ///
     /// # Errors
-    /// `Conflict` if others came in between each time; `InvalidArgument` if there is a condition among the
-    /// options; as [`put`](Client::put) and [`get`](Client::get).
+    /// `Conflict` if every attempt conflicted; `InvalidArgument` if there is a condition among the options; as
+    /// [`put`](Client::put) and [`get`](Client::get).
     pub fn update(
         &self,
         key: Bytes,
@@ -55,11 +55,11 @@ impl Client {
         self.start_update(key, move |found| future::ready(Ok(change(found))), options)
     }
 
-    /// The same for a `change` that may take its time, and may fail: it is called, and dropped in the end, where
-    /// callbacks are that do so, see [`Op::on_ready_apart`].
+    /// Like `update`, for a `change` that may block or fail. It is called and dropped on the callback thread;
+    /// see [`Op::on_ready_apart`].
     ///
     /// # Errors
-    /// As [`update`](Client::update), and what `change` answers, with nothing changed.
+    /// As [`update`](Client::update), and any error from `change`, with nothing changed.
     pub fn update_apart(
         &self,
         key: Bytes,
@@ -70,12 +70,12 @@ impl Client {
         self.start_update(key, move |found| change.call(found), options)
     }
 
-    /// The same for a caller who blocks: `change` is called on this very thread, so it may wait for whatever it
-    /// likes, and ends the update with an error if it answers one.
+    /// Blocking form of `update`. `change` runs on the calling thread and may block; its error aborts the
+    /// update.
     ///
     /// # Errors
-    /// As [`update`](Client::update), and what `change` answers, with nothing changed; `WouldDeadlock` inside a
-    /// callback.
+    /// As [`update`](Client::update), and any error from `change`, with nothing changed; `WouldDeadlock` inside
+    /// a callback.
     pub fn update_here(
         &self,
         key: Bytes,
@@ -93,7 +93,8 @@ impl Client {
         }
     }
 
-    /// The same for a caller who neither blocks nor can be called: he asks for each step himself.
+    /// Starts an update that is driven with [`Update::next`], for callers that can neither block nor take
+    /// callbacks.
     pub fn begin_update(&self, key: Bytes, options: CallOptions) -> Update {
         // There is one question at a time.
         let (ask, questions) = mpsc::channel::<Question>(1);
@@ -120,7 +121,10 @@ impl Client {
         let (condition, timeout) = (options.condition(), self.timeout(&options));
         self.start(move |client| async move {
             if condition?.is_some() {
-                return Err(Error::new(Kind::InvalidArgument, "an update has its own condition"));
+                return Err(Error::new(
+                    Kind::InvalidArgument,
+                    "update does not accept a condition (if_revision, if_absent)",
+                ));
             }
             let change = |found: Option<(Bytes, Revision)>| {
                 let consistency = Consistency::Linearizable;
@@ -132,8 +136,8 @@ impl Client {
 }
 
 impl Update {
-    /// Hands in what was made of the value that was found last, None for nothing, and goes on: to the next value, if
-    /// somebody else has changed the key meanwhile, or to the end. The first time there is nothing to hand in.
+    /// Submits the new value, or `None` for no change. Returns the current entry again after a conflict,
+    /// otherwise the final result. The first call has no value to submit.
     ///
     /// # Errors
     /// As [`Client::update`]; the update is over then.
@@ -187,7 +191,10 @@ where
                 drop(answer.send((function.lock())(found)));
             }
         }));
-        async move { made.await.unwrap_or_else(|_| Err(Error::internal("a new value was not made"))) }
+        async move {
+            made.await
+                .unwrap_or_else(|_| Err(Error::internal("the update callback did not return")))
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! A steady load of reads and writes that knows what every answer must be.
+//! A steady read and write load that verifies every response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

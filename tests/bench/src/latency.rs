@@ -1,4 +1,4 @@
-//! How long calls took.
+//! Latency statistics.
 
 use std::time::Duration;
 

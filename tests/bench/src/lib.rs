@@ -1,11 +1,10 @@
-//! What the comparisons have in common: loads, measures, and verdicts.
+//! Shared benchmark code: load generators, statistics and pass/fail checks.
 //!
-//! Each program in `src/bin` compares two things in one run on one machine and prints both and their
-//! ratio, since only ratios mean something elsewhere. Where the ratio is a promise, the program says
-//! whether it holds and fails if it does not: `make measure` runs all of those, `make measure-quick` the
-//! shorter ones. `compare` puts the same load on distkv and on etcd: that is `make bench`. And `placement`
-//! compares nothing and starts nothing: it computes what clusters of up to 1,000 nodes cost, and
-//! `make placement` runs it.
+//! Each program in `src/bin` compares two things in one run on one machine and prints both and their ratio,
+//! since only ratios mean something elsewhere. Where the ratio has a target, the program fails if it is missed:
+//! `make measure` runs all of those, `make measure-quick` the shorter ones. `compare` puts the same load on
+//! distkv and on etcd: that is `make bench`. And `placement` compares nothing and starts nothing: it computes
+//! what clusters of up to 1,000 nodes cost, and `make placement` runs it.
 
 // The whole crate measures: whatever goes wrong here is a failed run.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]

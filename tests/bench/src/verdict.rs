@@ -1,4 +1,4 @@
-//! Whether what was promised holds.
+//! Checks measurements against their targets.
 
 use std::process::ExitCode;
 

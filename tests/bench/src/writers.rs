@@ -1,4 +1,4 @@
-//! Writers that keep many writes under way, and note how long each took.
+//! Writers that keep many writes in flight and record their latency.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! What an administrator does to a cluster, and what there is to see of it.
+//! Administrative operations and status queries on a test cluster.
 
 use std::ops::RangeInclusive;
 use std::thread;

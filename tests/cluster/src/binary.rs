@@ -1,4 +1,4 @@
-//! Where the program under test is, and an older one.
+//! Locates the binary under test and the older one for upgrade tests.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

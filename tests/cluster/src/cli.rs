@@ -1,4 +1,4 @@
-//! The client commands, as a person types them.
+//! Runs CLI client commands as subprocesses.
 
 use std::io::{Read, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};

@@ -1,4 +1,4 @@
-//! Thin clients, of those who ask a running cluster.
+//! Connects thin clients to a test cluster.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Seats whose nodes found each other.
+//! A cluster of test nodes.
 
 use std::collections::BTreeMap;
 use std::path::Path;

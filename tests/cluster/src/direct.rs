@@ -1,5 +1,4 @@
-//! One node, asked by itself and for what it has itself. A thin client goes to whoever leads, and no verb says which
-//! partitions that are.
+//! Queries one node's local replicas directly. A thin client cannot, because it routes to the leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Where a story happens, and how many may at once.
+//! The test environment: a scratch directory and a permit that limits concurrent clusters.
 
 use std::net::TcpListener;
 use std::path::Path;

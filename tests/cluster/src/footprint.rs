@@ -1,4 +1,4 @@
-//! What a process and a directory take.
+//! Measures the resource usage of a process and the size of a directory.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -1,28 +1,22 @@
-//! Stories of whole clusters, told with real processes, real sockets and real disks.
+//! Harness for cluster tests with real processes, sockets and disks.
 //!
-//! A story takes a [`Stage`]: a scratch directory, and one of the few permits that keep the machine
-//! from running too many clusters at once. On the stage are [`Seat`]s. A seat is what a node keeps when
-//! its process is killed: its directory, its address, its flags. Starting a seat runs the `distkv`
-//! program there and waits for its `ready` line; killing it is a real SIGKILL. A [`Cluster`] is a few
-//! seats that found each other. A [`Load`] writes from several threads and keeps a [`Ledger`] of what
-//! was acknowledged, which is what must still be there after whatever the story does. Nodes come to a cluster,
-//! leave it and are removed through the same calls that a program makes, and [`Cluster::wait_even`] says when
-//! replicas and leaders are spread over them as they should be.
+//! A test takes a [`Stage`]: a scratch directory and a permit that limits concurrent clusters. A [`Seat`] is a
+//! test node whose directory, address and flags survive restarts. Starting it runs `distkv` and waits for the
+//! `ready` line; killing it sends SIGKILL. A [`Cluster`] groups test nodes and changes membership through the
+//! public API. [`Cluster::wait_even`] waits until replicas and leaders are balanced.
 //!
-//! A [`Mix`] does everything at once, new keys, overwrites, deletes and reads, and checks each answer. What is there in the
-//! end is read through a client, or [`Direct`]ly from one node. For
-//! what SIGKILL cannot show, a seat may be on a [`Power`] supply of its own, where the story cuts the power or
-//! lets the disk fail, or on a [`Volume`], a small file system that it fills up, or on a [`Network`] from which it
-//! cuts the node off, or go by a [`Calendar`] that the story sets wrong. Clients may reach it through a [`Proxy`], which loses some of what it answers.
+//! Workloads: a [`Load`] writes from several threads and records acknowledged writes, which must survive, in a
+//! [`Ledger`]. A [`Mix`] runs and verifies inserts, overwrites, deletes and reads. [`workloads::overload`] and
+//! [`Scanners`] overload a node with writes and scans.
 //!
-//! What is too much for a node comes as a [`workloads::overload`] of writes, or from [`Scanners`] who read everything again and again.
+//! Faults: [`Power`] (power loss, disk errors), [`Volume`] (full disk), [`Network`] (network partitions),
+//! [`Calendar`] (wall clock skew) and [`Proxy`] (lost responses).
 //!
-//! What several callers see at once of a few keys is [`record`]ed, and [`check`] judges whether it can have happened
-//! one after the other.
+//! Checks: data is read back through a client, or from one node with [`Direct`]. [`record`] captures a
+//! concurrent history, and [`check`] tests it for linearizability.
 //!
-//! Nothing here sleeps and hopes. Whatever a story waits for, it waits for with [`eventually`], which
-//! asks again until the deadline, and then says what it waited for and what it saw last. That something does
-//! not happen is asked [`throughout`] the time in which it would. When a story fails, every process still on stage adds the end of what it wrote to stderr.
+//! Tests poll instead of sleeping. [`eventually`] retries until a deadline, then reports the last observation;
+//! [`throughout`] asserts a condition for a period. On failure, each remaining process's stderr tail is printed.
 
 // The whole crate is test code: whatever goes wrong here is a failed test.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]

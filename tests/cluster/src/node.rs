@@ -1,4 +1,4 @@
-//! What a node keeps when its process is gone.
+//! A test node: the directory, address and flags that persist across restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Who reads back what was written.
+//! Reads data back for verification.
 
 use std::time::Duration;
 

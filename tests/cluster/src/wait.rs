@@ -1,4 +1,4 @@
-//! The one way to wait, and the one way to see that nothing happens.
+//! Polling helpers: wait for a condition, or assert that it holds for a period.
 
 use std::fmt::Display;
 use std::thread;

@@ -1,4 +1,4 @@
-//! One call under way, whatever it returns.
+//! A call in flight, with any result type.
 
 use std::sync::Arc;
 use std::time::Duration;

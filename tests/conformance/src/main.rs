@@ -1,5 +1,4 @@
-//! Replays the scripts that every language replays, over the core itself. `README.md` beside this package
-//! says what they are and what is printed.
+//! The Rust conformance runner. This package's `README.md` specifies the scripts and the output.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 

@@ -1,4 +1,4 @@
-//! A script as it stands in its file; `README.md` beside the scripts says what each word means.
+//! The script file format, as specified in `README.md`.
 
 use std::collections::BTreeMap;
 use std::path::Path;

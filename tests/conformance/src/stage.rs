@@ -1,4 +1,4 @@
-//! Where one script is played: its nodes, clients and calls under way, by name.
+//! The environment of one script: its named nodes, clients and calls in flight.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc;

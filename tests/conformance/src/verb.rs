@@ -1,4 +1,4 @@
-//! The verbs with their arguments, as scripts give them, and the calls they become.
+//! Maps script operations and their arguments to API calls.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The core does what the scripts say.
+//! Runs the conformance scripts against the core.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,8 +1,7 @@
-//! The C ABI, called by somebody who knows its contract and nothing else.
+//! Fuzzes the C ABI within its documented contract.
 //!
-//! Calls are in any order, with handles that are null, closed or of the wrong use, lengths that are absurd and
-//! constants that do not exist. What the header forbids because nobody could notice it is left out: handles that were
-//! freed, and memory that is not there.
+//! Calls come in any order, with null, closed or mismatched handles, extreme lengths and unknown constants.
+//! Undetectable misuse that the header forbids is excluded: freed handles and invalid memory.
 
 use std::ffi::c_int;
 use std::ptr;

@@ -1,4 +1,4 @@
-//! What a program may pass to the C ABI besides handles.
+//! Generates the non-handle arguments of C ABI calls.
 
 use std::ffi::{CStr, CString, c_void};
 use std::ptr;

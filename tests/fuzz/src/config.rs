@@ -1,4 +1,4 @@
-//! What a user may configure.
+//! Fuzzes configuration values.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The bytes of an input, read as small steps. There is no input that makes no sense: behind the end all is zero.
+//! Decodes fuzz input into steps. Every input is valid: reads past the end return zeros.
 
 /// Numbers at which things change.
 const EDGES: [u64; 8] =

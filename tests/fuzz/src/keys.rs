@@ -1,4 +1,4 @@
-//! Where things lie in the engine.
+//! Fuzzes the storage engine's key encoding.
 
 use bytes::Bytes;
 use kvcore::engine::{Batch, Engine, Family, MemoryEngine, keys};

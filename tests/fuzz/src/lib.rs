@@ -1,12 +1,11 @@
-//! What distkv reads from strangers and from disk, given anything at all.
+//! Fuzz targets for untrusted input and on-disk data.
 //!
-//! A *target* is a function that takes any bytes, has distkv read them, and panics if something is wrong: a panic
-//! below it, an error without a fitting kind, or a promise that does not hold, such as that what was read and written
-//! anew reads the same. `tests/brief.rs` runs them over `corpus/` and some mutations of it; `make fuzz` gives them to
-//! libFuzzer, which looks for inputs that lead to code that no other input has led to.
+//! A target feeds arbitrary bytes to distkv. It fails on a panic, a wrong error kind or a violated property,
+//! such as round-trip encoding. `tests/brief.rs` runs the targets over `corpus/` and mutations of it; `make
+//! fuzz` runs them under libFuzzer.
 //!
-//! Where random bytes would never get past a checksum, an input is no file but a list of steps that make one
-//! ([`Input`]), and the checksums are right: so a fuzzer spends its time on what lies behind them.
+//! For checksummed formats the input is a list of steps ([`Input`]) that builds a file with valid checksums, so
+//! that the fuzzer reaches the code behind them.
 
 // Whatever goes wrong here is a failed test.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]

@@ -1,4 +1,4 @@
-//! The log of a node, out of files that say anything.
+//! Fuzzes WAL replay with arbitrary files.
 
 use std::collections::BTreeMap;
 use std::path::Path;

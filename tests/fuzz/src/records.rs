@@ -1,4 +1,4 @@
-//! What lies in the log's entries and in the engine.
+//! Fuzzes the decoding of log entries and engine records.
 
 use bytes::Bytes;
 use kvcore::metadata::{Change, Decision, State};

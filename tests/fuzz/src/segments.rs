@@ -1,5 +1,4 @@
-//! Segments of a log as `docs/format.md` has them, made by the steps of an input. Checksums are right, and whatever
-//! else they say is as the input likes.
+//! Builds WAL segments (see `docs/format.md`) from fuzz input, with valid checksums and arbitrary content.
 
 use std::path::{Path, PathBuf};
 

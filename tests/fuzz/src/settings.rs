@@ -1,4 +1,4 @@
-//! The settings of the C ABI, with any value.
+//! Calls the C ABI's option setters with arbitrary values.
 
 use distkv_abi::bootstrap_options::*;
 use distkv_abi::call_options::*;

@@ -1,4 +1,4 @@
-//! What arrives on a node's port once it is a packet.
+//! Fuzzes the decoding of network packets.
 
 use std::sync::Arc;
 use std::time::Duration;

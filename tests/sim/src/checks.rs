@@ -1,4 +1,4 @@
-//! Whether all that was seen can have happened, and whether all replicas say the same.
+//! Checks the recorded history for consistency, and that all replicas agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Those who read and write, and write down what they see.
+//! Simulated clients that read, write and record their history.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

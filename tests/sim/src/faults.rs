@@ -1,4 +1,4 @@
-//! What goes wrong while callers call.
+//! The faults injected during the workload.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

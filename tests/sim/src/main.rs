@@ -1,7 +1,7 @@
-//! Tells one story of a cluster for each seed, and judges it.
+//! Runs and checks one simulated cluster scenario per seed.
 //!
-//! A seed has a process of its own, so that its history depends on nothing else. `--seed N` tells one again; `LOG=debug`
-//! adds what the nodes say.
+//! Each seed runs in its own process, so its history depends on nothing else. `--seed N` replays a seed;
+//! `LOG=debug` adds the nodes' logs.
 
 // The whole program is a test: whatever goes wrong here is a failed one.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]

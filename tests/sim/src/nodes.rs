@@ -1,4 +1,4 @@
-//! The hosts, and the nodes on them.
+//! Starts and tracks the nodes on simulated hosts.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

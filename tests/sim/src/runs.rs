@@ -1,4 +1,4 @@
-//! Many seeds, each in a process of its own.
+//! Runs many seeds, each in its own process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, ExitCode, Output};

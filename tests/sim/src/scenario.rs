@@ -1,4 +1,4 @@
-//! One seed, from the founding of a cluster to its end.
+//! The scenario of one seed, from cluster bootstrap to the final checks.
 
 use std::collections::BTreeMap;
 use std::thread;

@@ -1,28 +1,28 @@
-//! How fresh a read must be, and who answers it.
+//! Flags that select the consistency level of a read and the replica that serves it.
 
 use clap::{Args, ValueEnum};
 use kvcore::api::{self, Prefer};
 
 #[derive(Args)]
 pub struct Freshness {
-    /// How fresh it must be
+    /// Consistency level of the read
     #[arg(long, value_enum, default_value_t = Consistency::Linearizable, conflicts_with = "lease")]
     consistency: Consistency,
     /// Short for --consistency lease
     #[arg(long)]
     lease: bool,
-    /// Who answers
+    /// Which replica serves the read
     #[arg(long, value_enum, default_value_t = Preferred::Leader)]
     prefer: Preferred,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Consistency {
-    /// As of now: every write acknowledged before is seen; the leader asks a majority
+    /// See every acknowledged write; the leader confirms its leadership with a quorum (ReadIndex)
     Linearizable,
-    /// The same, but the leader trusts its lease: as fresh as long as clocks run alike
+    /// Rely on the leader's lease; linearizable as long as clocks run at nearly the same rate
     Lease,
-    /// Whatever the replica that answers has by now; works without a majority too
+    /// Read a replica's local state, which may lag; needs no quorum
     Stale,
 }
 
@@ -30,7 +30,7 @@ enum Consistency {
 enum Preferred {
     /// The leader
     Leader,
-    /// Any replica that there is a link to, once it is as fresh as wanted
+    /// Any connected replica, once it has caught up enough for the consistency level
     Nearest,
 }
 

@@ -1,4 +1,4 @@
-//! The cluster that a client command speaks to.
+//! The `--endpoints` and `--timeout` flags, and the retry policy of long-running commands.
 
 use std::time::{Duration, Instant};
 
@@ -8,10 +8,10 @@ use kvcore::api::{CallOptions, Client, ClientOptions, Result};
 use super::seconds::Seconds;
 use crate::logging;
 
-/// Which cluster, and how patiently.
+/// Connection flags.
 #[derive(Args)]
 pub struct Target {
-    /// Members of the cluster, any of which is enough
+    /// Addresses of cluster members; one reachable member is enough
     #[arg(
         long,
         env = "DISTKV_ENDPOINTS",
@@ -19,7 +19,7 @@ pub struct Target {
         default_value = "127.0.0.1:7400"
     )]
     endpoints: String,
-    /// How long the command may take; each call of one that waits, watches or goes through many keys
+    /// Timeout of the command; applies per request if the command waits, watches or processes many keys
     #[arg(long, value_name = "SECONDS", default_value = "5")]
     timeout: Seconds,
 }

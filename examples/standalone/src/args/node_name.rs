@@ -1,4 +1,4 @@
-//! A node as the command line names it.
+//! Parses a node argument, given as an id or an address, and resolves it to a node id.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,7 +19,7 @@ impl FromStr for NodeName {
         if text.contains(':') {
             return Ok(NodeName::Address(text.to_owned()));
         }
-        let neither = |_| format!("`{text}` is neither the id of a node nor HOST:PORT");
+        let neither = |_| format!("`{text}` is neither a node id nor HOST:PORT");
         text.parse().map(NodeName::Id).map_err(neither)
     }
 }
@@ -51,9 +51,11 @@ fn find(address: &str, members: &[MemberStatus]) -> Result<NodeId> {
     let mut there = members.iter().filter(|member| member.address == address);
     match (there.next(), there.next()) {
         (Some(member), None) => member.id.parse(),
-        (None, _) => {
-            Err(Error::new(Kind::NotFound, "no member has the address").with("address", address))
-        }
+        (None, _) => Err(Error::new(
+            Kind::NotFound,
+            "no member has the address; list the members with `distkv members`",
+        )
+        .with("address", address)),
         (Some(_), Some(_)) => Err(Error::new(
             Kind::InvalidArgument,
             "several members have the address: name one by id",

@@ -1,4 +1,4 @@
-//! A file that is there only when it is whole.
+//! Atomic file replacement: writes `FILE.part`, then syncs it and renames it to `FILE`.
 
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom, Write};
@@ -38,7 +38,8 @@ impl Part {
     fn open(path: &Path, kept: u64, lasting: bool) -> Result<Part> {
         // A device or a pipe would be replaced by a file.
         if fs::metadata(path).is_ok_and(|there| !there.is_file()) {
-            let error = Error::new(Kind::InvalidArgument, "it is there, and is not a file");
+            let error =
+                Error::new(Kind::InvalidArgument, "the path exists and is not a regular file");
             return Err(error.with("file", path.display()));
         }
         let at = Part::of(path);
@@ -49,7 +50,7 @@ impl Part {
             file.seek(SeekFrom::End(0)).map(|_| file)
         };
         let file = opened().map_err(|error| {
-            Error::new(Kind::InvalidArgument, "the file cannot be made")
+            Error::new(Kind::InvalidArgument, "cannot create the file")
                 .with("file", at.display())
                 .because(error)
         })?;

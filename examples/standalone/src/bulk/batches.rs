@@ -1,4 +1,6 @@
-//! Puts under way: several batches at once, but no more than a few.
+//! Pipelines the batches of `load`, with a bounded number in flight.
+//!
+//! A batch waits for earlier batches that share a key with it, so the last line for a key wins.
 
 use std::collections::{HashSet, VecDeque};
 use std::thread;

@@ -1,4 +1,4 @@
-//! How far a file is loaded, in a file beside it.
+//! The checkpoint of `load`: `FILE.progress` records the offset up to which every line is acknowledged.
 
 use std::fs;
 use std::io;
@@ -33,10 +33,11 @@ impl Progress {
         let bad =
             |what: &str| Error::new(Kind::InvalidArgument, what).with("file", self.path.display());
         match fs::read(&self.path) {
-            Ok(text) => serde_json::from_slice(&text)
-                .map_err(|error| bad("the file of the progress makes no sense").because(error)),
+            Ok(text) => serde_json::from_slice(&text).map_err(|error| {
+                bad("invalid checkpoint file; delete it to start over").because(error)
+            }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Place::default()),
-            Err(error) => Err(bad("the file of the progress cannot be read").because(error)),
+            Err(error) => Err(bad("cannot read the checkpoint file").because(error)),
         }
     }
 
@@ -59,7 +60,7 @@ impl Progress {
         let news = self.saved.is_none_or(|(_, saved)| saved != place);
         if news && place != Place::default() {
             let text = serde_json::to_vec(&place).map_err(|error| {
-                Error::internal("a place cannot be written as json").because(error)
+                Error::internal("cannot encode the checkpoint as JSON").because(error)
             })?;
             let mut part = Part::begin(&self.path)?;
             part.write(&text)?;

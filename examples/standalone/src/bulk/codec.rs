@@ -1,6 +1,6 @@
-//! A key and its value as a line of text, and back: separated by a tab, or as a JSON object.
+//! Encodes and decodes a key-value pair as a line of TSV or JSON.
 //!
-//! Whatever bytes a key and a value are, their line is UTF-8 and one line, and comes back as they were.
+//! Arbitrary bytes round-trip, and always encode to a single line of valid UTF-8.
 
 use std::str;
 
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// How lines are written.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub enum Format {
-    /// An object: key, value, revision
+    /// One JSON object per line: key, value, revision
     Json,
     /// KEY TAB VALUE
     Tsv,
@@ -51,7 +51,7 @@ impl Format {
     /// What is wrong with the line.
     pub fn read(self, line: &[u8]) -> Result<(Bytes, Bytes), String> {
         let line = str::from_utf8(line).map_err(|error| {
-            format!("it is no UTF-8 from byte {} on", error.valid_up_to().saturating_add(1))
+            format!("invalid UTF-8 at byte {}", error.valid_up_to().saturating_add(1))
         })?;
         let (key, value) = match self {
             Format::Tsv => separated(line)?,
@@ -111,17 +111,17 @@ fn object(line: &str) -> Result<(Vec<u8>, Vec<u8>), String> {
         (None, Some(base64)) => BASE64
             .decode(base64)
             .map_err(|error| format!("{name}_base64 is not in base64: {error}")),
-        (None, None) => Err(format!("there is neither {name} nor {name}_base64")),
-        (Some(_), Some(_)) => Err(format!("there are both {name} and {name}_base64")),
+        (None, None) => Err(format!("neither {name} nor {name}_base64 is set")),
+        (Some(_), Some(_)) => Err(format!("both {name} and {name}_base64 are set")),
     };
     let key = bytes("key", object.key, object.key_base64)?;
     Ok((key, bytes("value", object.value, object.value_base64)?))
 }
 
 fn separated(line: &str) -> Result<(Vec<u8>, Vec<u8>), String> {
-    let (key, value) = line.split_once('\t').ok_or("there is no tab, and so no value")?;
+    let (key, value) = line.split_once('\t').ok_or("no tab found; expected KEY TAB VALUE")?;
     if value.contains('\t') {
-        return Err("there is more than one tab: one in a key or value is written as \\t".into());
+        return Err("more than one tab; escape tabs in keys and values as \\t".into());
     }
     Ok((unescape(key)?, unescape(value)?))
 }

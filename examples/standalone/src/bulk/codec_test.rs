@@ -111,7 +111,7 @@ fn what_is_wrong_with_a_line_is_said() {
         assert!(!error.contains("line 1"), "{line:?}: {error}");
     }
     let error = Format::Tsv.read(b"a\t\xff").unwrap_err();
-    assert!(error.contains("no UTF-8 from byte 3 on"), "{error}");
+    assert!(error.contains("invalid UTF-8 at byte 3"), "{error}");
     let long = format!("{}\tb", "k".repeat(limits::KEY_BYTES + 1));
     assert!(read(Format::Tsv, &long).unwrap_err().contains("limit=`16384`"));
 }

@@ -1,4 +1,4 @@
-//! What there is of a dump that was broken off.
+//! Finds the last complete line of an interrupted dump, for `dump --resume`.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read};
@@ -53,7 +53,8 @@ impl Beginning {
         }
         if found.lines > 0 {
             let (key, _) = format.read(&last).map_err(|what| {
-                refused(format!("its last line makes no sense: {what}")).with("line", found.lines)
+                refused(format!("cannot resume, the last line is invalid (check --format): {what}"))
+                    .with("line", found.lines)
             })?;
             found.last = Some(key);
         }
@@ -105,7 +106,7 @@ mod tests {
         fs::write(dir.path().join("file.part"), "a\t1\nb\t2\n").unwrap();
         let error = Beginning::of(&file, Format::Json).unwrap_err();
         assert_eq!(error.kind(), Kind::InvalidArgument);
-        for word in ["file.part", "makes no sense", "line=`2`"] {
+        for word in ["file.part", "last line is invalid", "line=`2`"] {
             assert!(error.message().contains(word), "{error}");
         }
     }

@@ -1,4 +1,4 @@
-//! Where long results go: to stdout as far as somebody reads, or into a file.
+//! Streams output to stdout or to an atomically replaced file. A closed pipe is not an error.
 
 use std::io::{self, Write};
 

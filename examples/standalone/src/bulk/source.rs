@@ -1,4 +1,4 @@
-//! The lines of a file that is loaded, and where each ends.
+//! Reads the input of `load` line by line, tracking offsets and limiting the line length.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
@@ -48,7 +48,7 @@ impl Source {
         let mut file = File::open(path).map_err(unreadable)?;
         let metadata = file.metadata().map_err(unreadable)?;
         if metadata.is_dir() {
-            return Err(named(refused("it is a directory")));
+            return Err(named(refused("the input is a directory, not a file")));
         }
         let bytes = metadata.is_file().then_some(metadata.len());
         if let Some(before) = place.offset.checked_sub(1) {
@@ -56,7 +56,7 @@ impl Source {
             let read = file.seek(SeekFrom::Start(before)).and_then(|_| file.read_exact(&mut last));
             // The last line may have no newline.
             if read.is_err() || (last != *b"\n" && bytes != Some(place.offset)) {
-                let what = "no line ends where loading was broken off: it is not the same file";
+                let what = "the checkpoint does not match the file; load it without --resume";
                 return Err(named(refused(what)).with("offset", place.offset));
             }
         }
@@ -87,7 +87,7 @@ impl Source {
         if line.last() == Some(&b'\n') {
             line.pop();
         } else if line.len() > LINE_BYTES {
-            let error = Error::new(Kind::TooLarge, "the line is longer than any pair's");
+            let error = Error::new(Kind::TooLarge, "the line exceeds the maximum length");
             return Err(error.with("line", self.place.lines).with("limit", LINE_BYTES));
         }
         Ok(read > 0)
@@ -125,7 +125,7 @@ mod tests {
         for elsewhere in [at(4, 1), at(10, 3), at(12, 3)] {
             let error = lines(&path, elsewhere).unwrap_err();
             assert_eq!(error.kind(), Kind::InvalidArgument);
-            assert!(error.message().contains("not the same file"), "{error}");
+            assert!(error.message().contains("does not match the file"), "{error}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! `distkv completion`: what a shell needs to complete our command line.
+//! `distkv completion`: prints a shell completion script.
 
 use std::process::ExitCode;
 
@@ -11,7 +11,7 @@ use crate::bulk::sink::Sink;
 
 #[derive(Args)]
 pub struct Completion {
-    /// The shell that is to read it
+    /// The shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -1,4 +1,4 @@
-//! `distkv dump`: keys and values as lines, for `load`.
+//! `distkv dump`: exports key-value pairs in the format that `load` reads.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
@@ -22,18 +22,18 @@ use crate::output::{progress_bar, report};
 
 #[derive(Args)]
 pub struct Dump {
-    /// Where to [default: stdout]. It is written beside itself, as FILE.part, and is there when it is whole
+    /// Output file [default: stdout]. Written as FILE.part and renamed when complete
     file: Option<PathBuf>,
-    /// Only keys that begin with this
+    /// Only keys with this prefix
     #[arg(long)]
     prefix: Option<OsString>,
-    /// How lines are written
+    /// Output format
     #[arg(long, value_enum, default_value_t = Format::Json)]
     format: Format,
-    /// Go on behind the last whole line of FILE.part, if dumping was broken off; at the beginning without one
+    /// Resume an interrupted dump after the last complete line of FILE.part; start over if there is none
     #[arg(long, requires = "file")]
     resume: bool,
-    /// Print a JSON object when FILE is whole: dumped, and the lines that were before
+    /// Print a JSON object when FILE is complete: dumped, before (lines from earlier runs)
     #[arg(long, requires = "file")]
     json: bool,
     #[command(flatten)]
@@ -93,12 +93,12 @@ impl Dump {
             return Ok(Beginning::default());
         }
         let Some(file) = self.file() else {
-            return Err(Error::new(Kind::InvalidArgument, "only a file can be resumed"));
+            return Err(Error::new(Kind::InvalidArgument, "--resume requires a file, not stdout"));
         };
         let found = Beginning::of(file, self.format)?;
         let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
         if found.last.as_ref().is_some_and(|last| !last.starts_with(prefix)) {
-            let what = "what was dumped before has another prefix";
+            let what = "the interrupted dump used another prefix; use that or omit --resume";
             return Err(Error::new(Kind::InvalidArgument, what)
                 .with("file", Part::of(file).display())
                 .with("prefix", String::from_utf8_lossy(prefix)));

@@ -1,4 +1,4 @@
-//! The verbs, and `members`: each command connects as a thin client, does one thing and is gone.
+//! `distkv put`, `get`, `delete` and `members`: each connects as a thin client and runs one operation.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -17,7 +17,7 @@ use crate::output::report;
 /// What must hold of a key for it to be changed.
 #[derive(Args)]
 struct IfRevision {
-    /// Only if the key has this revision, 0 for none; else it fails with the one that it has
+    /// Only if the key has this revision (0: absent); otherwise fail and report the current revision
     #[arg(long, value_name = "REVISION")]
     if_revision: Option<u64>,
 }
@@ -25,7 +25,7 @@ struct IfRevision {
 #[derive(Args)]
 pub struct Put {
     key: OsString,
-    /// The value; `-` takes it from stdin, to its end
+    /// The value; `-` reads it from stdin
     #[arg(allow_negative_numbers = true)]
     value: OsString,
     #[command(flatten)]
@@ -70,8 +70,7 @@ pub struct Get {
     /// Print the revision and a tab first
     #[arg(long, conflicts_with = "json")]
     revision: bool,
-    /// Print a JSON object: key, value, revision, and the consistency with which it was read; what is no
-    /// UTF-8 as key_base64 or value_base64
+    /// Print a JSON object: key, value, revision, consistency; non-UTF-8 data as key_base64 or value_base64
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `distkv leave`: a node gives what it holds to others, and is a member no more.
+//! `distkv leave`: decommissions a node and shows progress while its replicas move to other nodes.
 
 use std::process::ExitCode;
 use std::thread;
@@ -18,10 +18,10 @@ use crate::output::report;
 pub struct Leave {
     /// The node, by its id or address [default: the one that answers]
     node: Option<NodeName>,
-    /// Return as soon as it is decided; `status --watch` shows how far it is
+    /// Return once the request is committed; follow progress with `status --watch`
     #[arg(long)]
     no_wait: bool,
-    /// How long to wait; the node goes on leaving after that, as after Ctrl-C [default: no bound]
+    /// How long to wait; the node continues to leave after a timeout or Ctrl-C [default: no limit]
     #[arg(long, value_name = "SECONDS", conflicts_with = "no_wait")]
     wait: Option<Seconds>,
     /// Print a JSON object: node, left
@@ -82,7 +82,7 @@ fn wait(client: &Client, node: NodeId, patience: Option<Duration>) -> Result<()>
             }
         }
         if patience.is_some_and(|patience| begun.elapsed() >= patience) {
-            let error = Error::new(Kind::Timeout, "the node has not left yet, and goes on leaving");
+            let error = Error::new(Kind::Timeout, "timed out waiting; the node is still leaving");
             return Err(error.with("node", node).with("seconds", begun.elapsed().as_secs()));
         }
         thread::sleep(PERIOD);
@@ -141,8 +141,8 @@ struct Display {
 
 impl Display {
     fn new(node: NodeId) -> Result<Display> {
-        let unable = |error| Error::internal("the bar cannot be drawn").because(error);
-        let template = "leaving {wide_bar} {pos} of {len} replicas given away in {elapsed}";
+        let unable = |error| Error::internal("cannot draw the progress bar").because(error);
+        let template = "leaving {wide_bar} {pos} of {len} replicas moved in {elapsed}";
         let style = ProgressStyle::with_template(template).map_err(unable)?;
         // Hidden where stderr is no terminal.
         let bar = ProgressBar::new(0).with_style(style.progress_chars("█▉▊▋▌▍▎▏░"));
@@ -162,9 +162,8 @@ impl Display {
     fn miss(&mut self, away: Vec<String>) {
         if !away.is_empty() && self.missed != away {
             let away = away.join(", ");
-            let line = format!(
-                "out of reach: {away}; the node may have to wait until they are back, or removed"
-            );
+            let line =
+                format!("unreachable: {away}; leaving may stall until they return or are removed");
             self.bar.suspend(|| report::say(&line));
         }
         self.missed = away;

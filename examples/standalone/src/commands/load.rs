@@ -1,4 +1,4 @@
-//! `distkv load`: puts the lines of a file, and remembers how far it is.
+//! `distkv load`: imports key-value pairs, with a checkpoint for resuming.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,18 +21,18 @@ const BATCH_BYTES: usize = 1024 * 1024;
 
 #[derive(Args)]
 pub struct Load {
-    /// The file, with lines as `dump` writes them; `-` for stdin, which cannot be resumed
+    /// Input file in the format of `dump`; `-` reads stdin, which cannot be resumed
     file: PathBuf,
-    /// How lines are written
+    /// Input format
     #[arg(long, value_enum, default_value_t = Format::Json)]
     format: Format,
-    /// Go on where loading this file was broken off, as FILE.progress says; at its beginning without one
+    /// Resume an interrupted load from FILE.progress; start over if there is none
     #[arg(long)]
     resume: bool,
-    /// Lines that are sent together, 1 to 10000; fewer of them beyond 1 MiB
+    /// Lines per batch, 1 to 10000; a batch is sent early once it reaches 1 MiB
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     batch: u16,
-    /// Print a JSON object: loaded, and the lines that were before
+    /// Print a JSON object: loaded, before (lines from earlier runs)
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -83,7 +83,7 @@ impl Load {
         let lasting = !stdin && fs::metadata(&self.file).is_ok_and(|there| there.is_file());
         if self.resume && !lasting {
             let error =
-                Error::new(Kind::InvalidArgument, "only a file that is there can be resumed");
+                Error::new(Kind::InvalidArgument, "--resume requires an existing regular file");
             return Err(error.with("file", self.file.display()));
         }
         let progress = lasting.then(|| Progress::of(&self.file));
@@ -148,7 +148,7 @@ impl Load {
                     end = source.place();
                 }
                 Err(what) => {
-                    let what = format!("the line makes no sense: {what}");
+                    let what = format!("invalid input line: {what}");
                     let error = Error::new(Kind::InvalidArgument, what)
                         .with("file", self.file.display())
                         .with("line", source.place().lines);

@@ -1,4 +1,4 @@
-//! `distkv man`: the pages of the manual.
+//! `distkv man`: generates the man pages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::output::report;
 
 #[derive(Args)]
 pub struct Manual {
-    /// Where to write a page for each command, and one for all; print their names [default: that one to stdout]
+    /// Write all man pages to this directory and print their paths [default: print the main page to stdout]
     dir: Option<PathBuf>,
 }
 
@@ -27,7 +27,7 @@ impl Manual {
         match self.dir {
             Some(dir) => {
                 let named = |error: std::io::Error| {
-                    Error::new(Kind::InvalidArgument, "the pages cannot be written")
+                    Error::new(Kind::InvalidArgument, "cannot write the man pages")
                         .with("dir", dir.display())
                         .because(error)
                 };

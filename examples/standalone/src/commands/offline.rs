@@ -1,4 +1,4 @@
-//! The commands for a node that does not run: they look at its directory and change nothing.
+//! `distkv verify` and `inspect`: read-only checks of a stopped node's data directory.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

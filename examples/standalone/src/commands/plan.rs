@@ -1,4 +1,4 @@
-//! `distkv plan`: which moves are to come, or would be.
+//! `distkv plan`: shows the rebalance plan for the current or a hypothetical membership.
 
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -14,7 +14,7 @@ use crate::output::{report, table};
 
 #[derive(Args)]
 pub struct Plan {
-    /// Ask what would move if a node came, by default of weight 1 and in no zone; may be repeated
+    /// Simulate adding a node, by default with weight 1 and no zone; may be repeated
     #[arg(
         long,
         value_name = "WEIGHT[:ZONE]",
@@ -23,7 +23,7 @@ pub struct Plan {
         default_missing_value = "1"
     )]
     with_node: Vec<With>,
-    /// Ask what would move if a node left, by its id or address; may be repeated
+    /// Simulate removing a node, by its id or address; may be repeated
     #[arg(long, value_name = "NODE")]
     without_node: Vec<NodeName>,
     /// Print one JSON object
@@ -59,7 +59,7 @@ impl FromStr for With {
             None => (text, None),
         };
         if zone.as_deref() == Some("") {
-            return Err("there is no zone behind the colon".into());
+            return Err("no zone after the colon; expected WEIGHT[:ZONE]".into());
         }
         let weight = weight.parse().map_err(|_| format!("`{weight}` is not a weight"))?;
         Ok(With(Newcomer { weight, zone }))

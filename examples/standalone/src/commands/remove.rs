@@ -1,4 +1,4 @@
-//! `distkv remove`: a node that will not come back.
+//! `distkv remove`: removes a permanently failed node from the cluster.
 
 use std::process::ExitCode;
 
@@ -14,7 +14,7 @@ use crate::output::report;
 pub struct Remove {
     /// The node, by its id or address
     node: NodeName,
-    /// Remove it although it is up, or although data or majorities are lost with it
+    /// Remove the node even if it is up, or if that loses data or a quorum
     #[arg(long)]
     force: bool,
     /// Print a JSON object: node, removed

@@ -1,4 +1,4 @@
-//! `distkv ring`: who holds and leads how much.
+//! `distkv ring`: shows the distribution of replicas and leaders across nodes.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `distkv scan`: the keys of a range, in their order.
+//! `distkv scan`: streams a key range in key order.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -14,25 +14,25 @@ use crate::bulk::sink::Sink;
 
 #[derive(Args)]
 pub struct Scan {
-    /// Only keys that begin with this
+    /// Only keys with this prefix
     #[arg(long, conflicts_with_all = ["start", "end"])]
     prefix: Option<OsString>,
-    /// From this key on [default: from the first]
+    /// Start of the range, inclusive [default: unbounded]
     #[arg(long, value_name = "KEY")]
     start: Option<OsString>,
-    /// Up to this key, and without it [default: to the last]
+    /// End of the range, exclusive [default: unbounded]
     #[arg(long, value_name = "KEY")]
     end: Option<OsString>,
-    /// From the last to the first
+    /// Scan in descending key order
     #[arg(long)]
     reverse: bool,
-    /// So many at most [default: all]
+    /// Maximum number of keys [default: all]
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
-    /// Without the values
+    /// Omit the values
     #[arg(long)]
     keys_only: bool,
-    /// Print one JSON object a line: key, value, revision
+    /// Print one JSON object per line: key, value, revision
     #[arg(long)]
     json: bool,
     #[command(flatten)]

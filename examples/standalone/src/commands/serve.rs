@@ -1,4 +1,4 @@
-//! `distkv serve`: one node, from its start until it is asked to end or has left its cluster.
+//! `distkv serve`: runs a node until it is signalled to stop, leaves the cluster or fails.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,7 +23,7 @@ const TIDYING: Duration = Duration::from_secs(60);
 pub struct Serve {
     #[command(flatten)]
     settings: Settings,
-    /// A TOML file with the same names as the flags, `_` for `-`; flags win over it
+    /// TOML configuration file; keys are the flag names with `_` for `-`, and flags take precedence
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -96,10 +96,10 @@ fn serve(config: NodeConfig, tell: SyncSender<Event>, events: &Receiver<Event>) 
                     return Err(error);
                 }
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "whether the node has left is not known")
+                    tracing::warn!(%error, "cannot determine whether the node has left")
                 }
                 _ => {
-                    tracing::info!(node = %id, "the node has left the cluster, and ends");
+                    tracing::info!(node = %id, "the node has left the cluster; shutting down");
                     break;
                 }
             },
@@ -114,7 +114,7 @@ fn give_up(start: Op<Node>) -> Result<()> {
     match start.wait() {
         Ok(node) => node.close(),
         Err(error) => {
-            tracing::info!(%error, "asked to end while starting");
+            tracing::info!(%error, "shutdown requested during startup");
             Ok(())
         }
     }
@@ -129,7 +129,7 @@ struct Ending {
 impl Ending {
     fn listen(tell: SyncSender<Event>) -> Result<Ending> {
         let unable = |error: std::io::Error| {
-            Error::new(Kind::Internal, "signals cannot be listened to").because(error)
+            Error::new(Kind::Internal, "cannot install signal handlers").because(error)
         };
         let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(unable)?;
         let handle = signals.handle();
@@ -152,7 +152,7 @@ impl Ending {
     fn stop(self) {
         self.signals.close();
         if self.thread.join().is_err() {
-            tracing::error!("the thread that hears signals panicked");
+            tracing::error!("the signal handling thread panicked");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `distkv status`: how a node and its cluster are, and the moves under way.
+//! `distkv status`: shows node and cluster status, and the replica moves in progress.
 
 use std::process::ExitCode;
 use std::thread;
@@ -15,7 +15,7 @@ pub struct Status {
     /// Print one JSON object
     #[arg(long, conflicts_with = "watch")]
     json: bool,
-    /// Show the moves until none is under way and none is to come
+    /// Show replica moves until none is in progress or pending
     #[arg(long)]
     watch: bool,
     #[command(flatten)]

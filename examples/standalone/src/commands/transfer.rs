@@ -1,4 +1,4 @@
-//! `distkv transfer`: who leads a partition.
+//! `distkv transfer`: transfers the leadership of a partition.
 
 use std::process::ExitCode;
 
@@ -14,9 +14,9 @@ use crate::output::report;
 pub struct Transfer {
     /// The partition, counted from 0
     partition: u16,
-    /// The node that is to lead it, by its id or address; it must hold the partition
+    /// The new leader, by its id or address; it must hold a replica of the partition
     node: NodeName,
-    /// Print a JSON object: partition, and the node that is to lead it
+    /// Print a JSON object: partition, node (the new leader)
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `distkv tune`, `pause` and `resume`: how eagerly a cluster moves replicas.
+//! `distkv tune`, `pause` and `resume`: cluster-wide settings for rebalancing and dead node detection.
 
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -15,19 +15,19 @@ use crate::output::{report, table};
 
 #[derive(Args)]
 pub struct Tune {
-    /// Replicas on their way to one node at a time, 1 to 64; 1 at first
+    /// Maximum concurrent replica moves to one node, 1 to 64; initially 1
     #[arg(long, value_name = "N")]
     moves_per_node: Option<u32>,
-    /// What each node sends of replicas a second, in bytes or as in 16MiB; 0, as at first, for each
-    /// node's own --snapshot-rate
+    /// Bytes per second that each node sends for moves, such as 16MiB; initially 0, which uses each node's
+    /// --snapshot-rate
     #[arg(long, value_name = "BYTES")]
     move_rate: Option<ByteSize>,
-    /// How long a node may be out of reach before its replicas are made anew on others, 1 to 86400; 300
-    /// at first
+    /// How long a node may be unreachable before its replicas are rebuilt on other nodes, 1 to 86400; initially
+    /// 300
     #[arg(long, value_name = "SECONDS")]
     dead_node_timeout: Option<Seconds>,
-    /// If this part of the nodes or more vanishes at once, none of it is taken for dead, 0.001 to 1.001;
-    /// 0.5 at first, 1.001 takes any number for dead
+    /// Declare no node dead if at least this fraction is unreachable at once, 0.001 to 1.001; initially 0.5, and
+    /// 1.001 disables the check
     #[arg(long, value_name = "FRACTION")]
     max_dead_fraction: Option<Fraction>,
     /// Print one JSON object

@@ -1,4 +1,4 @@
-//! The moves under way, as people see them.
+//! Formats the progress of replica moves.
 
 use kvcore::api::MoveStatus;
 

@@ -1,4 +1,4 @@
-//! The bar of a command that goes through many keys: on stderr, if that is a terminal.
+//! Progress bars for `dump` and `load`, shown only if stderr is a terminal.
 
 use indicatif::{ProgressBar, ProgressStyle};
 use kvcore::api::{Error, Result};
@@ -30,7 +30,7 @@ pub fn keys(verb: &'static str) -> Result<ProgressBar> {
 }
 
 fn style(template: &str) -> Result<ProgressStyle> {
-    let unable = |error| Error::internal("the bar cannot be drawn").because(error);
+    let unable = |error| Error::internal("cannot draw the progress bar").because(error);
     let style = ProgressStyle::with_template(template).map_err(unable)?;
     Ok(style.progress_chars("█▉▊▋▌▍▎▏░"))
 }

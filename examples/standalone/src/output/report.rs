@@ -1,4 +1,4 @@
-//! What people and scripts get to see: results on stdout, everything else on stderr.
+//! Prints results to stdout and diagnostics to stderr, and formats member and inspection reports.
 
 use std::io::Write;
 

@@ -1,6 +1,6 @@
-//! Tables and bars as text, and the screen on which they are drawn again and again.
+//! Renders text tables and bars, and redraws them in place on a terminal.
 //!
-//! What makes text takes the width to fill as an argument, so that it draws the same wherever it runs.
+//! Rendering functions take the width as an argument, so their output does not depend on the environment.
 
 use bytesize::ByteSize;
 use console::{Alignment, Term, measure_text_width, pad_str, truncate_str};

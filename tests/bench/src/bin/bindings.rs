@@ -1,11 +1,11 @@
-//! What a call costs in other languages, over the same call in Rust: reads of one key from a node in the same process.
+//! Measures each binding's call overhead relative to Rust, with single-key reads from an in-process node.
 //!
-//! Each language measures itself, in a program of its own, and prints an object: `get lease` and `get linearizable` in
-//! nanoseconds a call, and what else it has to tell; or it ends with 77, where the machine lacks the tools to run it. A new
-//! language is a line in `LANGUAGES`. Named on the command line, only those are measured.
+//! Each language has a program that prints an object with at least `get lease` and `get linearizable`, in
+//! nanoseconds per call, or exits with 77 if its toolchain is missing. Add a language in `LANGUAGES`;
+//! command-line arguments select a subset.
 //!
-//! Whatever else the machine does meanwhile only makes a call slower. So all measure themselves several times, in turns,
-//! and the best of each counts.
+//! Background load can only slow a call down, so the programs run several times, interleaved, and the best run
+//! counts.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::indexing_slicing)]
 

@@ -1,8 +1,8 @@
-//! What a replica that catches up costs the others: the latency of writes with and without it.
+//! Measures write latency while a replica catches up from snapshots.
 //!
-//! Three nodes take a steady load. One is killed, and the logs are trimmed beyond what it has; then it
-//! comes back, and gets its partitions as snapshots while the load goes on. The 99th percentile of the
-//! writes meanwhile is compared with the usual one, in the same run.
+//! Three nodes take a steady load. One is killed, and the logs are compacted past its last index; then it comes
+//! back, and gets its partitions as snapshots while the load goes on. The 99th percentile of the writes
+//! meanwhile is compared with the baseline in the same run.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::indexing_slicing)]
 

@@ -1,9 +1,9 @@
-//! What it takes to grow, shrink and heal a cluster that is in use: seconds, bytes, and what callers notice.
+//! Measures the duration, bytes moved and latency impact of growing, shrinking and repairing a loaded cluster.
 //!
-//! Three nodes take a steady load of reads and writes. A fourth joins; another one leaves, and ends by itself;
-//! a fifth joins; and one is killed, and given up by the others without anybody asking. After each step all
-//! data is read, and compared with what was written. The 99th percentile of the calls while the fourth joins
-//! is compared with the usual one, in the same run, and the bytes that it was sent with its share.
+//! Three nodes take a steady load of reads and writes. A fourth joins; another one leaves, and exits; a fifth
+//! joins; and one is killed, and automatically declared dead. After each step all data is read, and compared
+//! with what was written. The 99th percentile of the calls while the fourth joins is compared with the baseline
+//! in the same run, and the bytes that it was sent with its share.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::indexing_slicing)]
 

@@ -1,9 +1,8 @@
-//! For how long writes stop when a node that leads is killed, and how long one takes when it is asked to end.
+//! Measures write unavailability after a leader is killed, and write latency during graceful shutdown.
 //!
-//! Every partition has a writer of its own, that writes one value after the other. One node after the other is
-//! killed and started again. For each kill and each partition the longest time without an acknowledged write is
-//! taken: of the partitions that the victim led, and of the others. Then the nodes are asked to end instead,
-//! and the longest write is taken.
+//! Each partition has one sequential writer. Nodes are killed and restarted in turn. The longest gap between
+//! acknowledged writes is recorded per kill and partition, separately for partitions that the victim led. The
+//! nodes are then stopped gracefully, and the slowest write is recorded.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, clippy::indexing_slicing)]
 

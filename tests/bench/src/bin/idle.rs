@@ -1,7 +1,8 @@
-//! What a node takes that has nothing to do.
+//! Measures the CPU usage of idle nodes.
 //!
-//! Three nodes hold some partitions, in which nothing is written or read. The processor time that each of them takes is
-//! counted. Then the first read of each quiescent partition is timed, and the failover from a quiescent leader.
+//! Three nodes hold some partitions, in which nothing is written or read. The processor time that each of them
+//! takes is counted. Then the first read of each quiescent partition is timed, and the failover from a quiescent
+//! leader.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, clippy::indexing_slicing)]
 

@@ -1,11 +1,10 @@
-//! The log: batches of entries, against one sync for each entry, and against a log kept in RocksDB.
+//! Compares batched WAL appends with one sync per entry, and with a log stored in RocksDB.
 //!
-//! Every group has a thread that appends a batch of entries, waits until it is durable, and appends the next, as
-//! the replicas of a busy node do; entries are random bytes, and old ones are dropped all the time. A log in
-//! segments and one in RocksDB do the same, turn by turn, in the same directory; both make one sync of what
-//! several groups write at the same moment. Entries a second are printed, and the ratios. Two are promised: one group
-//! gets 10 times as many entries into its log in batches as with a sync for each, and all groups together 3 times as
-//! many as with RocksDB. With few groups both ways wait for the disk most of the time.
+//! Each group has a thread that appends a batch of random entries, waits until it is durable, and repeats; old
+//! entries are purged continuously. The two logs run alternately in the same directory, both with group commit.
+//! Prints entries per second and checks two ratios: batching gives one group 10 times the throughput of
+//! per-entry syncs, and all groups together reach 3 times that of RocksDB. With few groups both logs are
+//! disk-bound.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout)]
 #![allow(clippy::indexing_slicing)]

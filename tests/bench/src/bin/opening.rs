@@ -1,4 +1,4 @@
-//! How long it takes to open a directory and write to it, when it is empty and when it holds a lot.
+//! Measures the time to open a data directory and write to it, both empty and large.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 

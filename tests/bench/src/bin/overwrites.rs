@@ -1,9 +1,8 @@
-//! What a node takes: many overwrites of few keys, and how soon a full node is back.
+//! Measures resource usage under repeated overwrites, and the restart time of a node with much data.
 //!
-//! A real node of its own process is written to until many times its live data has gone through it. Its
-//! log, its state and its memory are watched all the time and must stay within their bounds. Then it is
-//! filled with distinct keys and killed, and the time until it serves again is taken, against that of an
-//! empty node.
+//! A real node of its own process is written to until many times its live data has gone through it. Its log, its
+//! state and its memory are watched all the time and must stay within their bounds. Then it is filled with
+//! distinct keys and killed, and the time until it serves again is taken, against that of an empty node.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 

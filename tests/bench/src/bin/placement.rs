@@ -1,10 +1,8 @@
-//! What placement and metadata cost a cluster of 10, 100 and 1,000 nodes.
+//! Computes placement and metadata costs for clusters of 10, 100 and 1,000 nodes.
 //!
-//! No cluster is started: the target is computed for clusters of so many nodes that some join and
-//! leave, the map that metadata would keep is made and encoded, and what nodes say to each other is
-//! counted from the periods that the code has. Two tables are printed, and whether what is promised of
-//! placement holds: few replicas move, and no node has too much. The first promise is only looked at
-//! where a node has enough replicas for it to make sense.
+//! No cluster is started. The program computes placements as nodes join and leave, encodes the cluster metadata,
+//! and derives traffic from the timer periods. It prints two tables and checks that few replicas move (only
+//! where nodes have enough replicas to judge) and that no node is overloaded.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::indexing_slicing)]
 

@@ -1,8 +1,7 @@
-//! Who waits for how long when somebody wants too much, and what a client costs that wants nothing.
+//! Measures recovery from overload, latency isolation, and the cost of idle clients.
 //!
-//! A node gets far more writes at once than it takes: how soon does it write as fast as before? A node of three stands
-//! still, or several clients scan everything again and again: how long do the calls of others take, beside the same calls
-//! alone? Then many clients are idle, and the processor time that they take is counted.
+//! It times how soon write throughput recovers after a burst, compares latency with the baseline while one of
+//! three nodes is paused or clients run full scans, and measures CPU time with many idle clients.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, clippy::indexing_slicing)]
 

@@ -1,8 +1,8 @@
-//! Where the time of a put and of a get goes.
+//! Profiles puts and gets.
 //!
-//! `stages` makes calls one after the other, and says how long each waited for what, as the nodes tell it: run it with
-//! `DISTKV_LOG=off,stages=trace`. `flames` keeps many calls under way and looks at what the processors do for the nodes
-//! meanwhile, with Linux's `perf`; it draws flame graphs (Gregg, "The Flame Graph", 2016).
+//! `stages` runs sequential calls and prints the per-stage latency that the nodes trace: run it with
+//! `DISTKV_LOG=off,stages=trace`. `flames` keeps many calls in flight and samples the nodes' CPU usage with
+//! Linux's `perf`; it draws flame graphs (Gregg, "The Flame Graph", 2016).
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 

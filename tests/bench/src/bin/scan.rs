@@ -1,4 +1,4 @@
-//! What a scan of a million keys takes: time to the first key, keys a second, and memory at both ends.
+//! Measures a scan of a million keys: time to first key, keys per second, and client and server memory.
 //!
 //! Three nodes hold the keys. They are scanned at rest, and again while a fourth node joins and replicas move to
 //! it; each time every key must come once, in order.

@@ -1,7 +1,7 @@
-//! A load for scripts: `load` writes and notes what was acknowledged, `check` looks whether it is there.
+//! Load generator for scripts: `load` records acknowledged writes, and `check` verifies them.
 //!
-//! `load` goes on through failures; it prints how many writes were acknowledged and how many failed,
-//! and fails only if none was acknowledged.
+//! `load` goes on through failures; it prints how many writes were acknowledged and how many failed, and fails
+//! only if none was acknowledged.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 

@@ -1,8 +1,8 @@
-//! What is known of one key whose writes come one after the other.
+//! Tracks the allowed values of a key with sequential writes.
 //!
-//! Every write has a number, from 1, and what it writes follows from the key and that number. So all that
-//! must be remembered of a key is how far its writes have come, and any value that is ever read can be
-//! told: the last acknowledged one, a later one whose outcome is open, or one that must not be there.
+//! Writes are numbered from 1, and each value is derived from the key and that number. Write numbers therefore
+//! suffice to classify any value read: the last acknowledged one, a later one with unknown outcome, or a
+//! violation.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

@@ -1,8 +1,8 @@
-//! Whether what callers saw of a partition can have happened one after the other.
+//! Checks the history of a partition for linearizability.
 //!
-//! A partition is one object: a register for each of its keys, which can be read together. What was called, and
-//! when, is judged by the algorithm of Wing, Gong and Lowe (J. Wing and C. Gong, *Testing and Verifying Concurrent
-//! Objects*, 1993; G. Lowe, *Testing for Linearizability*, 2017), as `todc-utils` has it.
+//! A partition is one object: a register for each of its keys, which can be read together. The history is
+//! checked with the algorithm of Wing, Gong and Lowe (J. Wing and C. Gong, *Testing and Verifying Concurrent
+//! Objects*, 1993; G. Lowe, *Testing for Linearizability*, 2017), as implemented in `todc-utils`.
 
 use std::collections::HashSet;
 use std::time::Duration;

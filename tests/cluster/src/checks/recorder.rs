@@ -1,4 +1,4 @@
-//! What several callers do to a few keys, and see of them, written down call by call.
+//! Records the history of concurrent operations on a few keys.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

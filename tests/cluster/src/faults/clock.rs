@@ -1,7 +1,7 @@
-//! A calendar that a story sets wrong.
+//! Injects wall clock skew and jumps.
 //!
-//! A node with one runs under `libfaketime`, a layer in front of libc that shifts what the calendar says and leaves the
-//! clocks alone that only count on: as when somebody, or a time server, sets the machine's time.
+//! The node runs under `libfaketime`, which shifts the wall clock and leaves monotonic clocks alone, as when an
+//! administrator or NTP sets the time.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,8 +1,8 @@
-//! A network of which one node can be cut off.
+//! Injects network partitions that isolate one node.
 //!
-//! Every seat on it has a relay in front of it, and the relay's address is the one that the others are told. To cut
-//! a node off, all relays stop carrying what it sent or is to get: it hears nothing and nobody hears it, as when its
-//! cable is pulled. Who opened a connection is asked of the kernel, since all come from the same address.
+//! Each node advertises the address of a relay in front of it. To isolate a node, all relays stop forwarding its
+//! traffic in both directions. All connections come from one address, so their owners are looked up in the
+//! kernel.
 
 use std::collections::HashMap;
 use std::fs;

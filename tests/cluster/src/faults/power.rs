@@ -1,12 +1,11 @@
-//! A power supply that can be cut.
+//! Injects power failures and disk faults.
 //!
-//! SIGKILL keeps what the kernel holds in memory, so it cannot tell a write that was synced from one that
-//! was not. A node on a [`Power`] supply runs with a layer in front of libc (`power/`, in C) which keeps a
-//! store of what is durable: the bytes and the names that were synced, and nothing else. [`Power::cut`] puts
-//! that in the place of the directory the node worked on; [`Power::tear`] adds a part of the rest.
+//! SIGKILL preserves the page cache, so it cannot distinguish synced from unsynced writes. A node with a
+//! [`Power`] runs under a libc shim (`power/`, in C) that records only synced data and directory entries.
+//! [`Power::cut`] replaces the node's directory with that record; [`Power::tear`] adds some unsynced writes.
 //!
-//! The same layer makes a disk fail: it drops syncs, returns EIO or ENOSPC, or lets a call hang, by
-//! [rules](Power::rule) that a story changes while the node runs.
+//! The same shim makes a disk fail: it drops syncs, returns EIO or ENOSPC, or lets a call hang, by
+//! [rules](Power::rule) that a test changes while the node runs.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,5 +1,4 @@
-//! A network that loses answers: it stands in front of a node, and what callers send arrives there, but not
-//! everything comes back.
+//! A proxy that delivers all requests to a node but drops some responses.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

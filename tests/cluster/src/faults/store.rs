@@ -1,4 +1,4 @@
-//! What the power layer has kept (`power/layer.h` says in which form), and what a power failure makes of it.
+//! Rebuilds a directory after a power failure from the libc shim's records (format: `power/layer.h`).
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};

@@ -1,9 +1,9 @@
-//! A small file system of its own, which a story can fill to the brim.
+//! A small private file system for disk-full tests.
 //!
 //! It is mounted in a mount namespace of its own, held by a process that ends when the test program does,
-//! however that ends: no mount is ever left behind. Everybody else reaches it through that process's entry in
-//! `/proc`. A root user gets a real ext4 in a file, as disks have it; others a tmpfs, which the kernel lets
-//! them mount in a user namespace, unless it is told not to.
+//! however that ends: no mount is ever left behind. Other processes reach it through that process's entry in
+//! `/proc`. A root user gets a real ext4 in a file; others a tmpfs, which the kernel lets them mount in a user
+//! namespace, if those are enabled.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, ErrorKind, Write};

@@ -1,4 +1,4 @@
-//! Writers that remember what they were promised.
+//! Writers that record their acknowledged writes.
 
 use std::fmt::Write as _;
 use std::fs::File;

@@ -1,8 +1,8 @@
 //! A mixed load: new keys, overwrites, deletes and reads, all of it checked.
 //!
-//! Each key belongs to one writer, who has a client, and so a session, of its own and makes one call at a
-//! time. So the writes of a key have an order, and an unknown outcome is over when the next write of the
-//! key is acknowledged: a late attempt is refused by the session. Reads go to anybody's keys.
+//! Each key has one sequential writer with its own session, so its writes are ordered. An unknown outcome is
+//! resolved once the key's next write is acknowledged, because the session rejects late attempts. Reads cover
+//! all writers' keys.
 
 use std::collections::BTreeMap;
 use std::fmt;

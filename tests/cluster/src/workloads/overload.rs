@@ -1,4 +1,4 @@
-//! More writes at once than a node takes.
+//! A write burst that exceeds a node's admission limits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

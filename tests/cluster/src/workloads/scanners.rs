@@ -1,4 +1,4 @@
-//! Several who read everything, again and again.
+//! Clients that run full scans repeatedly.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

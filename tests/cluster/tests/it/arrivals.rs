@@ -1,9 +1,8 @@
-//! A replica that got its state as a snapshot has it after a power failure, and each sync on the way there is needed.
+//! An installed snapshot survives a power failure, and every sync of the installation is necessary.
 //!
-//! A node has all the data, and has trimmed its log. Another one joins, and gets partitions as snapshots, of each
-//! of which there is one replica only. Then its power fails: while it writes down that a snapshot is here; before it
-//! makes that its state; when of its state only what has arrived is on disk; and when all is. In no case may a
-//! replica be found damaged, or anything be lost; with any of the syncs left out it is.
+//! A node with a compacted log sends single-replica partitions to a joining node. That node loses power while it
+//! writes the install marker, before it installs the snapshot, when only the snapshot's data is on disk, and
+//! when all state is. No case may corrupt a replica or lose data; omitting any sync must.
 //!
 //! The folder for snapshots is made, and its name synced, before a node has its identity: see `syncs.rs`.
 

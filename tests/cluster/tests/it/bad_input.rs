@@ -1,5 +1,4 @@
-//! What makes no sense is refused with the right kind, by name and with the limit, and leaves nothing
-//! behind.
+//! Invalid input is rejected with the right error kind, argument name and limit, and has no side effects.
 
 use std::net::TcpListener;
 

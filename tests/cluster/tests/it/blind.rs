@@ -1,5 +1,5 @@
-//! Writes that look at nothing are applied once each, whoever is killed, led elsewhere or moved meanwhile, over a
-//! network that loses every third answer.
+//! Blind writes apply exactly once despite kills, leader changes, replica moves and the loss of every third
+//! response.
 //!
 //! `COUNTS=2000` runs it at length.
 

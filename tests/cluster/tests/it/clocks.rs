@@ -1,6 +1,6 @@
-//! Calendars that are wrong, or jump by years, refuse nobody for good, and nothing is applied twice.
+//! Wall clock skew or jumps of years never lock a client out permanently or apply a write twice.
 //!
-//! Only the calendars: what a node waits for, it measures by clocks that do not jump.
+//! Only wall clocks are changed; timeouts use monotonic clocks.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! What is loaded can be looked through and dumped, and a load or a dump that was broken off goes on where it was.
+//! `load`, `scan` and `dump` round-trip data, and an interrupted load or dump can be resumed.
 
 use std::fs;
 use std::io::{BufRead, BufReader};

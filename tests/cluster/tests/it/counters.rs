@@ -1,5 +1,4 @@
-//! Counters that many increment at once, each by reading and writing if nothing has come in between, are exact,
-//! whoever is killed and whoever leads meanwhile.
+//! Counters incremented concurrently by compare-and-swap stay exact across kills and leader changes.
 //!
 //! `COUNTS=2000` runs it at length.
 

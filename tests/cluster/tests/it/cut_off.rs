@@ -1,5 +1,4 @@
-//! A node that merely lost its own link troubles nobody: the others go on without it, and when it is back it
-//! follows those that led all the while.
+//! An isolated node does not disrupt the cluster, and rejoins without deposing the current leaders.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! A replica whose part of the disk is damaged never serves what is wrong, never leads again, and is rebuilt
-//! from its peers under a new id, while the process lives on and nothing acknowledged is lost.
+//! A corrupt replica never serves bad data or leads again. It is rebuilt from its peers under a new id, while
+//! the process keeps running and no acknowledged write is lost.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,5 +1,5 @@
-//! When a node is given up, and when it is not: one that is back soon has everything still, one that is back
-//! late starts over, half of the nodes are never given up at once, and one that was removed is never let in again.
+//! Dead node detection: a node that returns in time keeps its replicas, a late one starts over, half of the
+//! nodes are never declared dead at once, and a removed node cannot rejoin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Nodes come, leave and die under load: the others take over what they should, no call fails, and nothing is
-//! lost. How eagerly that happens can be tuned, down to not at all.
+//! Nodes join, leave and die under load with no failed calls or lost writes. Rebalancing can be tuned and
+//! paused.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

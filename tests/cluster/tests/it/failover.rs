@@ -1,4 +1,4 @@
-//! A cluster of three goes on when any one of its nodes dies.
+//! Failover: a three-node cluster stays available when any one node dies.
 
 use std::time::{Duration, Instant};
 

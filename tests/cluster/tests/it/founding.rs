@@ -1,4 +1,4 @@
-//! Who founds a cluster, who joins one, and who is turned away.
+//! When a node bootstraps a cluster, joins one, or is rejected.
 
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};

@@ -1,5 +1,4 @@
-//! A file system that is full to the brim stops writes with a clear error, and nothing else; it heals by
-//! itself when there is space again.
+//! A full disk fails only writes, with a clear error. They resume once space is freed.
 
 use std::collections::BTreeMap;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Whatever strangers send to a node's port, its clients do not notice.
+//! Malformed traffic on a node's port does not affect its clients.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};

@@ -1,4 +1,4 @@
-//! A node is its directory: neither its address nor its flags make it another one.
+//! A node's identity comes from its data directory, not from its address or flags.
 
 use std::time::Duration;
 

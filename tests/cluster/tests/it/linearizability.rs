@@ -1,5 +1,5 @@
-//! What callers see of reads, writes, conditional writes, deletes and scans can have happened one after the other,
-//! whoever is killed, paused or made leader meanwhile, and wherever replicas move.
+//! Reads, writes, conditional writes, deletes and scans stay linearizable across kills, pauses, leader changes
+//! and replica moves.
 //!
 //! `ROUNDS=60 SEED=7` runs it at length.
 

@@ -1,5 +1,5 @@
-//! Nodes come, leave and are emptied again and again, and in the middle of it whoever has a part in the moves
-//! is killed: nothing is lost, and every partition ends up whole, on as many nodes as it should be.
+//! Kills the participants of replica moves while nodes join, leave and drain. No data is lost, and every
+//! partition ends up fully replicated.
 //!
 //! `make moves ROUNDS=50 SEED=n` runs it at length.
 

@@ -1,5 +1,5 @@
-//! Nodes that turn back while they still join: what is on its way to them arrives and is moved on, or is given up,
-//! and nobody else misses anything.
+//! Nodes that leave while still joining: their incoming moves complete and are moved on, or are aborted, without
+//! data loss.
 
 use std::fs;
 use std::thread;

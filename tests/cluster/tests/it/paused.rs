@@ -1,4 +1,4 @@
-//! A leader that was paused, and does not know what has happened since, gives no old answers.
+//! A leader that resumes after a pause serves no stale reads.
 
 use std::time::Duration;
 

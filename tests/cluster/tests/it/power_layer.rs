@@ -1,7 +1,7 @@
-//! The layer that loses power keeps what was synced, and nothing else.
+//! The power failure shim keeps exactly what was synced.
 //!
-//! Each test is two programs: it runs itself again under the layer, where it works on files and ends
-//! without a word, as by SIGKILL; then it cuts the power and looks at what is there.
+//! Each test reruns itself under the shim, writes files and exits abruptly. The parent then cuts the power and
+//! checks the files.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{ErrorKind, Seek, SeekFrom, Write};

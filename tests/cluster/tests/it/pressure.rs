@@ -1,5 +1,5 @@
-//! More than a node can take is refused at once, and leaves no trace; and who is slow, or wants very much, keeps
-//! nobody else from getting an answer. How soon they get it is measured by the comparison `pressure`.
+//! Admission control rejects excess load immediately and without side effects, and slow or heavy clients do not
+//! starve others. The `pressure` benchmark measures the latency.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `ready`, `status`, `health` and `ok-to-stop` tell the truth.
+//! `ready`, `status`, `health` and `ok-to-stop` report the cluster's actual state.
 
 use std::time::Duration;
 

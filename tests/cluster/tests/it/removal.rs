@@ -1,4 +1,4 @@
-//! What becomes of a cluster that goes on without a node that it cannot do without, and who may not leave it.
+//! Forced removal of a node that the cluster depends on, and leave requests that must be rejected.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A node that is asked to end does so in order.
+//! Graceful shutdown.
 
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;

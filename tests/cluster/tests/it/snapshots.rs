@@ -1,5 +1,4 @@
-//! A replica that has missed more than the others' logs still have gets its partition as a snapshot, while
-//! the load goes on, and whenever it is interrupted in it.
+//! A replica that is behind the compacted log catches up from a snapshot, under load and despite interruptions.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,11 +1,9 @@
-//! Three nodes under a mixed load for as long as one likes, with a trouble every now and then: nothing is lost, and
-//! nobody takes more and more.
+//! Soak test: three nodes under mixed load and periodic faults lose no data and leak no resources.
 //!
 //! `make soak MINUTES=60 SEED=n` runs it at length; without `MINUTES` it takes 15 s.
 //!
-//! What the nodes take is read twice, after a sixth of the time and at the end, and like is compared with like. One of
-//! them lives through all of it and is never started again. The others are started anew a while before each reading, and
-//! from then on there is load and no trouble: so each time they have lived equally long.
+//! Resource usage is sampled after a sixth of the run and at the end. One node is never restarted. The others
+//! are restarted before each sample and then run under load without faults, so both samples see the same uptime.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

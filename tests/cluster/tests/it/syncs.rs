@@ -1,21 +1,17 @@
-//! Each sync of a node is there for a reason: a power failure is noticed if it is left out.
+//! Omits each sync in turn and checks that a power failure exposes the omission.
 //!
-//! That makes the tests of power failures worth something: they would fail if a sync went missing. It is
-//! tried on a single node, which has no other to repair it. "Noticed" is a loss, or a node that refuses to
-//! start rather than serve less than it promised. What is synced while a snapshot arrives takes two nodes to
-//! try: see `arrivals.rs`.
+//! This shows that the power failure tests would catch a missing sync. It uses a single node, which no peer can
+//! repair. An omission shows as data loss or a refusal to start. Snapshot syncs need two nodes: see `arrivals.rs`.
 //!
-//! Some syncs can be left out, by themselves, unnoticed, and are not tried here:
+//! Omitting one of these syncs alone is not observable here:
 //!
-//! - Those of the names `log`, `state` and `snapshots` when they are made: the identity is written after them into
-//!   the same directory, which syncs all names there, before anything is acknowledged.
-//! - That of a spare segment that was filled with zeroes: it saves time later. What matters in a segment is
-//!   synced when it is written.
-//! - That of the log's names when the log is opened: nothing is acknowledged before a segment is begun, which
-//!   syncs them as well.
-//! - Those with which the log frees segments are needed, but the moment is too short to be met from here. The
-//!   tests of `kvcore/src/wal/` try every moment, on a simulated disk.
-//! - That of RocksDB's `OPTIONS` file, which is there for people, and of its `IDENTITY`.
+//! - The new directory entries `log`, `state` and `snapshots`: writing the identity syncs the same directory before
+//!   anything is acknowledged.
+//! - A zero-filled spare segment: this sync only saves time later. Segment data is synced when it is written.
+//! - The log directory on open: starting a segment syncs it too, before anything is acknowledged.
+//! - Freeing segments: these syncs are needed, but the window is too short to hit from here. The tests in
+//!   `kvcore/src/wal/` cover every crash point on a simulated disk.
+//! - RocksDB's informational `OPTIONS` file, and its `IDENTITY`.
 
 use std::time::Duration;
 

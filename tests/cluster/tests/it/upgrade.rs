@@ -1,7 +1,7 @@
-//! Nodes of an older version and of this one make one cluster, while one after the other is replaced: nothing is lost, on
-//! the way there and on the way back.
+//! Rolling upgrade and rollback between an older version and this one lose no data.
 //!
-//! `make upgrade FROM=commit` builds the older program and runs it; without `UPGRADE_FROM` both are of this version.
+//! `make upgrade FROM=commit` builds the older program and runs it; without `UPGRADE_FROM` both are of this
+//! version.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Has every language replay the scripts, and prints what came of it: languages x scripts.
+//! Runs the conformance scripts in every language and prints a table of results.
 //!
-//! A language is an executable in `run/`; `README.md` says how it behaves. One that does not say how each script
-//! came out, in each mode, has failed those.
+//! Each language has a runner in `run/`, specified in `README.md`. A missing result for a script and mode is a
+//! failure.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 

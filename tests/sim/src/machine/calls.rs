@@ -1,7 +1,7 @@
-//! In front of libc: threads, time and chance. One of the few places with `unsafe`.
+//! Overrides libc's thread, time and randomness functions. Uses `unsafe`.
 //!
-//! Every function here has the name and the form of one of libc's. Threads that are not part of the machine, and all
-//! threads before it is switched on, get the real one.
+//! Each function has the name and signature of the libc original. Calls from outside the simulation, or before
+//! it starts, are forwarded to libc.
 
 use std::cell::Cell;
 use std::ffi::{c_char, c_int, c_long, c_uint, c_ulong, c_void};

@@ -1,6 +1,6 @@
-//! A disk that forgets what was not synced.
+//! A simulated disk that loses unsynced writes.
 //!
-//! It has what the processes see and, for whatever differs, what is really written: losing power leaves that.
+//! It tracks both visible and durable contents; a power failure leaves the durable ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,7 +1,7 @@
-//! In front of libc: files. One of the few places with `unsafe`.
+//! Overrides libc's file functions. Uses `unsafe`.
 //!
-//! `/sim/3/..` lies on the disk of host 3. All other paths, and whoever is not part of the machine, get the real thing.
-//! A descriptor of the machine's is a real one as well, of `/dev/null`, so that no other can have its number.
+//! `/sim/3/..` is on the disk of host 3. Other paths, and threads outside the simulation, use libc. Each
+//! simulated descriptor holds a real one for `/dev/null` to reserve its number.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::atomic::{AtomicU64, Ordering};

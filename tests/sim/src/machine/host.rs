@@ -1,4 +1,4 @@
-//! What can happen to one of the computers, or between two of them.
+//! Faults of simulated hosts and of the links between them.
 
 use rand::RngExt;
 use rand::rngs::SmallRng;

@@ -1,16 +1,12 @@
-//! One computer for a whole cluster: its threads, clocks, chance, disks and network, all out of one seed.
+//! Deterministic simulation of a cluster's threads, clocks, randomness, disks and network from one seed.
 //!
-//! The nodes in it are the ones that ship, with their threads, their files and their sockets. What makes them part
-//! of a simulation is that libc's functions are not libc's here: [`calls`], [`files`], [`names`] and [`sockets`] stand in front
-//! of the few through which a program learns of the world, and ask the [`Machine`] instead. So nothing in the core
-//! knows of this, and nothing in it can be forgotten.
+//! The nodes run production code. [`calls`], [`files`], [`names`] and [`sockets`] override libc functions and
+//! redirect them to the [`Machine`], so the core needs no simulation hooks and cannot miss one.
 //!
-//! All threads run on one, each until it waits for something ([`turns`]). Who is next is drawn ([`threads`]), and when
-//! everybody waits, time jumps to the next moment at which anything happens. What a call does takes no time unless the
-//! machine says so.
+//! All threads run cooperatively on one OS thread ([`turns`]), in seeded random order ([`threads`]). When all
+//! are blocked, time jumps to the next event. Calls take no simulated time unless the machine adds a delay.
 //!
-//! A [`host`] is what a process and the computer under it are to the others: it can be killed, lose its power, stand
-//! still, or have a clock of its own.
+//! A [`host`] is a process and its computer. It can be killed, lose power, be paused, or have a skewed clock.
 
 // What stands in front of libc hands most calls on to it as they came, which is as sound as they were: that is not said each
 // time.

@@ -1,4 +1,4 @@
-//! In front of libc: names, folders, and what there is to know of files. One of the few places with `unsafe`.
+//! Overrides libc's path, directory and file metadata functions. Uses `unsafe`.
 
 use std::collections::BTreeSet;
 use std::ffi::{c_char, c_int, c_uint, c_ulong, c_void};

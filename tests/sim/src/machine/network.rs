@@ -1,7 +1,7 @@
-//! Connections between the hosts.
+//! Simulated TCP connections between hosts.
 //!
-//! What is sent arrives whole and in order, as TCP has it, but after any time: what the way loses is sent again later
-//! and later. So a way that is cut is silence, until it is whole again or somebody loses patience.
+//! Data arrives intact and in order, after an arbitrary delay: lost data is retransmitted with backoff. A cut
+//! link is silent until it heals or a timeout expires.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};

@@ -1,4 +1,4 @@
-//! In front of libc: sockets, and waiting for many things at once. One of the few places with `unsafe`.
+//! Overrides libc's socket and polling functions. Uses `unsafe`.
 
 use std::ffi::{c_int, c_uint, c_ulong, c_void};
 use std::net::{Ipv4Addr, SocketAddrV4};

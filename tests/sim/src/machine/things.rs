@@ -1,4 +1,4 @@
-//! What a descriptor stands for, and who is told when something happens to it.
+//! Simulated file descriptors and their readiness notifications.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Threads that take turns.
+//! The cooperative thread scheduler.
 
 use rand::RngExt;
 use rand::rngs::SmallRng;

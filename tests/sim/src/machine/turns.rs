@@ -1,9 +1,9 @@
-//! Running many threads on one. One of the few places with `unsafe`.
+//! Runs many threads on one OS thread by switching stacks. Uses `unsafe`.
 //!
-//! A thread is made by libc as any other, with its own stack and its own thread-local variables, but at its first step it
-//! lends both to the machine, and sleeps in the kernel. All threads then run on the first one, which goes from stack to
-//! stack where one of them waits. That takes a fraction of what it takes the kernel to change threads, and does not
-//! depend on what else the computer does. When a thread ends it gets everything back, and ends as any other.
+//! libc creates each thread normally. The thread hands its stack and thread-local storage to the simulator and
+//! sleeps in the kernel. The first thread runs them all, and switches stacks when one blocks. This is much
+//! cheaper than a kernel context switch and independent of system load. A finished thread gets its stack and
+//! storage back and exits normally.
 
 use std::arch::naked_asm;
 use std::sync::atomic::{AtomicI32, AtomicPtr, AtomicU32, AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! distkv, through its own client: a thin one, or one over a node in this process.
+//! Drives distkv through its native client, thin or in-process.
 
 use kvcore::api::{CallOptions, Client, Error, ScanOptions};
 

@@ -1,4 +1,4 @@
-//! etcd: its members, and how they are called.
+//! Starts and calls etcd members.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What was measured, in words, as ratios, and for other programs.
+//! Formats results as text, ratios and machine-readable output.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! What a cluster of distkv does as it grows: with more partitions, more keys, and larger values.
+//! Measures how distkv scales with partition count, key count and value size.
 
 use std::time::Duration;
 

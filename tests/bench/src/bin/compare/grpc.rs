@@ -1,4 +1,4 @@
-//! Plain gRPC calls, and distkv called by them: as by a program in any language that has no binding.
+//! Drives distkv through its public gRPC API, as a language without a binding would.
 
 use bytes::Bytes;
 use kvcore::api::Consistency;

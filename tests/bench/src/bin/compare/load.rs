@@ -1,4 +1,4 @@
-//! Callers that keep a system busy, and what they see of it.
+//! Generates load and records throughput and latency.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;

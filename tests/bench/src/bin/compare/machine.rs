@@ -1,4 +1,4 @@
-//! What the figures were measured on.
+//! Describes the benchmark machine.
 
 use std::fs::read_to_string;
 use std::io::Write;

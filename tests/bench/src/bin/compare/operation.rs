@@ -1,4 +1,4 @@
-//! What is asked of every system alike: the same calls, keys and values.
+//! The operations, keys and values, which are identical for all systems.
 
 use std::cell::Cell;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! What is measured of each system, and for how long.
+//! The benchmark plan: measurements and their durations.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a caller does, step by step.
+//! The sequence of operations that each client runs.
 
 use kvcore::api::Consistency;
 use rand::rngs::SmallRng;

@@ -1,4 +1,4 @@
-//! What is measured: the loads, and which system has which.
+//! Workload definitions, and the systems that each applies to.
 
 use clap::ValueEnum;
 use kvcore::api::Consistency;

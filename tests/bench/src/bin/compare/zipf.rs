@@ -1,4 +1,4 @@
-//! Some far more often than others.
+//! Zipfian key distribution.
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
