@@ -1,16 +1,18 @@
-//! Floor 6: the only door for programs and bindings.
+//! The public API, used by Rust programs, the CLI and all bindings.
 //!
-//! A program starts a [`Node`] (it holds replicas, votes, and serves anyone) or connects a thin
-//! [`Client`] (it holds only the routing table); both lead to the same verbs. Every verb returns an
-//! [`Op`], one operation under way: wait for it on a thread, poll it, await it, be called back, or
-//! cancel it. That one type is what C futures, Python's blocking and asynchronous calls and Rust's
-//! own `await` are all made of.
+//! A program starts a [`Node`], which holds replicas, votes and serves requests, or connects a thin
+//! [`Client`], which holds only the routing table. Both offer the same operations. Each returns an
+//! [`Op`], an operation in flight that can be waited for, polled, awaited, given a callback or
+//! cancelled. The blocking and asynchronous calls of every language are built on it. Options are
+//! plain structs; [`Settings`] fills them in by name.
 //!
-//! A node owns its runtime: a few named threads that begin with it and end when it is closed. Thin
-//! clients share one, which ends with the last of them. Nothing here outlives its handles, installs
-//! signal handlers or touches the host's allocator.
+//! A node owns a runtime whose threads stop when it is closed. Thin clients share one runtime, which
+//! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
+//! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! Every handle is cheap to clone and may be used from any thread.
+//! Files: `node` and `client` are the handles; `administration`, `scan` and `update` add operations;
+//! `op` and `callbacks` deliver results; `options`, `settings` and `settings_table` define options;
+//! `runtime`, `system` and `fork` deal with threads and the host process.
 
 mod administration;
 mod callbacks;
@@ -22,6 +24,8 @@ mod op;
 mod options;
 mod runtime;
 mod scan;
+mod settings;
+mod settings_table;
 mod system;
 mod update;
 
@@ -31,6 +35,7 @@ pub use node::Node;
 pub use op::{Op, may_wait};
 pub use options::{CallOptions, ClientOptions, Prefer, ScanOptions};
 pub use scan::{Pair, Scan};
+pub use settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
 pub use update::{Step, Update};
 
 #[cfg(feature = "rocksdb")]
