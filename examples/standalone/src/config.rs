@@ -1,198 +1,196 @@
-//! The settings of a node: from flags, from a TOML file with the same names, and what the library is
-//! told in the end.
+//! The flags and the TOML file of `distkv serve`, both derived from the core's table of settings.
 //!
-//! Flags and file are one struct, so that neither can have a name that the other lacks. Every field is
-//! optional: what a flag says wins over the file, and what neither says has the default.
+//! A flag overrides the file, and the file overrides the default. The CLI adds `in_memory` and has its own defaults
+//! for `listen` and `data_dir`.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
-use bytesize::ByteSize;
-use clap::Args;
-use kvcore::api::{Error, Founding, Kind, NodeConfig, Result, StorageConfig, Timers};
-use serde::Deserialize;
+use clap::builder::{BoolValueParser, PathBufValueParser, TypedValueParser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use kvcore::api::{
+    self, Error, Kind, NodeConfig, Result, Setting, SettingScope, SettingType, SettingValue,
+};
+use toml::{Spanned, Value};
 
 use crate::args::seconds::Seconds;
 
-const LISTEN: &str = "127.0.0.1:7400";
-const DATA_DIR: &str = "./distkv-data";
+const DATA_DIR: &str = "data_dir";
+const IN_MEMORY: &str = "in_memory";
+const DEFAULTS: [(&str, &str); 2] = [("listen", "127.0.0.1:7400"), (DATA_DIR, "./distkv-data")];
 
-#[derive(Args, Clone, Debug, Default, Deserialize, PartialEq)]
-#[serde(deny_unknown_fields, default)]
+/// The settings given by flags or by a file.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Settings {
-    /// Where to listen, with a numeric host; port 0 picks a free one [default: 127.0.0.1:7400]
-    #[arg(long, value_name = "IP:PORT")]
-    pub listen: Option<String>,
-    /// What others are told to dial [default: the address listened on]
-    #[arg(long, value_name = "HOST:PORT")]
-    pub advertise: Option<String>,
-    /// The directory that holds the node's identity, log and state [default: ./distkv-data]
-    #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
-    /// Keep everything in memory; the node is forgotten with its process
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub in_memory: Option<bool>,
-    /// Members, any of which is asked to let this node in [default: none; an empty node founds a cluster]
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
-    pub join: Vec<String>,
-    /// Found a cluster although there are addresses to join, if none of them belongs to one
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub bootstrap: Option<bool>,
-    /// Create a cluster once N nodes are up, every --join address answers and none belongs to a cluster; use the same
-    /// flags on all nodes, and leave them in place. Overrides --bootstrap
-    #[arg(long, value_name = "N")]
-    pub bootstrap_expect: Option<u16>,
-    /// Partitions of the cluster, a power of two; fixed at its founding [default: 8]
-    #[arg(long)]
-    pub partitions: Option<u16>,
-    /// Replicas of each partition; fixed at the founding [default: 3]
-    #[arg(long)]
-    pub replication_factor: Option<u8>,
-    /// Virtual nodes of a node of weight 1; fixed at the founding [default: 64]
-    #[arg(long)]
-    pub vnodes: Option<u32>,
-    /// Feature level of a new cluster; a lower one lets older versions join [default: the highest supported]
-    #[arg(long, value_name = "LEVEL")]
-    pub feature_level: Option<u8>,
-    /// The failure zone (rack, data centre) of this node [default: none]
-    #[arg(long)]
-    pub zone: Option<String>,
-    /// The node's share of the data against others', 0.01 to 100 [default: 1]
-    #[arg(long)]
-    pub weight: Option<f64>,
-    /// How long the node may take to become able to serve [default: 60]
-    #[arg(long, value_name = "SECONDS")]
-    pub start_timeout: Option<Seconds>,
-    /// Interval between Raft heartbeats, 0.01 to a third of the election timeout; keep it above the round trip between nodes [default: a quarter of the election timeout]
-    #[arg(long, value_name = "SECONDS")]
-    pub heartbeat_interval: Option<Seconds>,
-    /// How long followers wait for a silent leader before they may elect another, 0.1 to 10 [default: 1]
-    #[arg(long, value_name = "SECONDS")]
-    pub election_timeout: Option<Seconds>,
-    /// Memory for what is stored, in bytes or as in 512MiB: caches and unwritten tables, or all data in memory [default: 512MiB, at most a quarter of the cgroup's limit]
-    #[arg(long, value_name = "BYTES")]
-    pub memory_limit: Option<ByteSize>,
-    /// What the log of all replicas may take [default: 1GiB]
-    #[arg(long, value_name = "BYTES")]
-    pub log_budget: Option<ByteSize>,
-    /// Disk held back to clear up with when it is full, a sixteenth of the file system at most; 0 for none [default: 256MiB]
-    #[arg(long, value_name = "BYTES")]
-    pub disk_reserve: Option<ByteSize>,
-    /// What is sent of snapshots to other nodes, a second [default: 16MiB]
-    #[arg(long, value_name = "BYTES")]
-    pub snapshot_rate: Option<ByteSize>,
-    /// What is written to disk in the background, a second [default: 256MiB]
-    #[arg(long, value_name = "BYTES")]
-    pub compaction_rate: Option<ByteSize>,
+    values: BTreeMap<&'static str, SettingValue>,
+    in_memory: Option<bool>,
 }
 
 impl Settings {
-    /// Reads a file.
+    /// Reads a TOML file.
     ///
     /// # Errors
-    /// `InvalidArgument` naming the file, if it cannot be read, is no TOML, or has a key or value that
-    /// makes no sense; an unknown key is answered with the known ones.
+    /// `InvalidArgument` naming the file, if it is unreadable or has invalid syntax, an unknown key or a bad value.
     pub fn read(file: &Path) -> Result<Settings> {
         let text = std::fs::read_to_string(file).map_err(|error| {
             Error::new(Kind::InvalidArgument, "config file cannot be read")
                 .with("file", file.display())
                 .because(error)
         })?;
-        toml::from_str(&text).map_err(|error| {
-            let what = format!("config file makes no sense: {}", error.message().trim());
-            let bad = Error::new(Kind::InvalidArgument, what).with("file", file.display());
-            match error.span().and_then(|span| text.get(..span.start)) {
-                Some(before) => bad.with("line", before.matches('\n').count() + 1),
-                None => bad,
+        let invalid = |reason: &str, offset: Option<usize>| {
+            let error = Error::new(Kind::InvalidArgument, format!("invalid config file: {reason}"))
+                .with("file", file.display());
+            match offset.and_then(|offset| text.get(..offset)) {
+                Some(before) => error.with("line", before.matches('\n').count() + 1),
+                None => error,
             }
-        })
-    }
-
-    /// These settings, and what they leave open as `file` says it.
-    #[must_use]
-    pub fn over(self, file: Settings) -> Settings {
-        // Disk or memory is one question, though it has two names: who answers it by one of them is not
-        // contradicted by the other one in the file.
-        let (data_dir, in_memory) = if self.data_dir.is_some() || self.in_memory == Some(true) {
-            (self.data_dir, self.in_memory)
-        } else {
-            (file.data_dir, self.in_memory.or(file.in_memory))
         };
-        Settings {
-            listen: self.listen.or(file.listen),
-            advertise: self.advertise.or(file.advertise),
-            data_dir,
-            in_memory,
-            join: if self.join.is_empty() { file.join } else { self.join },
-            bootstrap: self.bootstrap.or(file.bootstrap),
-            bootstrap_expect: self.bootstrap_expect.or(file.bootstrap_expect),
-            partitions: self.partitions.or(file.partitions),
-            replication_factor: self.replication_factor.or(file.replication_factor),
-            vnodes: self.vnodes.or(file.vnodes),
-            feature_level: self.feature_level.or(file.feature_level),
-            zone: self.zone.or(file.zone),
-            weight: self.weight.or(file.weight),
-            start_timeout: self.start_timeout.or(file.start_timeout),
-            heartbeat_interval: self.heartbeat_interval.or(file.heartbeat_interval),
-            election_timeout: self.election_timeout.or(file.election_timeout),
-            memory_limit: self.memory_limit.or(file.memory_limit),
-            log_budget: self.log_budget.or(file.log_budget),
-            disk_reserve: self.disk_reserve.or(file.disk_reserve),
-            snapshot_rate: self.snapshot_rate.or(file.snapshot_rate),
-            compaction_rate: self.compaction_rate.or(file.compaction_rate),
+        let entries: BTreeMap<Spanned<String>, Value> = toml::from_str(&text)
+            .map_err(|error| invalid(error.message().trim(), error.span().map(|at| at.start)))?;
+        let mut settings = Settings::default();
+        for (key, value) in &entries {
+            settings
+                .insert(key.get_ref(), value)
+                .map_err(|reason| invalid(&reason, Some(key.span().start)))?;
         }
+        Ok(settings)
     }
 
-    /// What the library is told.
+    fn insert(&mut self, key: &str, value: &Value) -> std::result::Result<(), String> {
+        if key == IN_MEMORY {
+            self.in_memory = Some(value.as_bool().ok_or("`in_memory` must be true or false")?);
+            return Ok(());
+        }
+        let setting = Setting::find(SettingScope::Node, key).map_err(|_| {
+            let known: Vec<_> = Setting::all(SettingScope::Node).map(|row| row.name).collect();
+            format!("unknown field `{key}`, expected `{}` or `{IN_MEMORY}`", known.join("`, `"))
+        })?;
+        self.values.insert(setting.name, from_toml(setting, value)?);
+        Ok(())
+    }
+
+    /// Merges these settings with those of `file`, which they override.
+    #[must_use]
+    pub fn over(self, mut file: Settings) -> Settings {
+        // A flag that chooses disk or memory overrides both keys of the file.
+        if self.values.contains_key(DATA_DIR) || self.in_memory == Some(true) {
+            file.values.remove(DATA_DIR);
+            file.in_memory = None;
+        }
+        file.values.extend(self.values);
+        Settings { values: file.values, in_memory: self.in_memory.or(file.in_memory) }
+    }
+
+    /// Builds the node's configuration.
     ///
     /// # Errors
-    /// `InvalidArgument` for a node that is to live in memory and in a directory, or timers out of range.
-    /// Everything else is checked by the library when the node starts.
+    /// `InvalidArgument` if both `in_memory` and `data_dir` are set, or timers are out of range. The library
+    /// validates the rest when the node starts.
     pub fn node_config(self) -> Result<NodeConfig> {
-        let default = NodeConfig::default();
-        let data_dir = match (self.in_memory, self.data_dir) {
-            (Some(true), Some(dir)) => {
-                return Err(Error::new(
-                    Kind::InvalidArgument,
-                    "a node in memory has no data directory",
-                )
-                .with("in_memory", true)
-                .with("data_dir", dir.display()));
+        let in_memory = self.in_memory == Some(true);
+        if in_memory && let Some(SettingValue::Path(dir)) = self.values.get(DATA_DIR) {
+            let message = "in_memory and data_dir are mutually exclusive; set only one";
+            return Err(Error::new(Kind::InvalidArgument, message)
+                .with(IN_MEMORY, true)
+                .with(DATA_DIR, dir.display()));
+        }
+        let mut settings = api::Settings::new(SettingScope::Node);
+        let defaults = DEFAULTS.map(|(name, text)| (name, SettingValue::from(text)));
+        for (name, value) in defaults.into_iter().chain(self.values) {
+            if !(in_memory && name == DATA_DIR) {
+                settings.set(name, value)?;
             }
-            (Some(true), None) => None,
-            (_, dir) => Some(dir.unwrap_or_else(|| DATA_DIR.into())),
-        };
-        let bytes = |given: Option<ByteSize>, default| given.map_or(default, |size| size.as_u64());
-        Ok(NodeConfig {
-            listen: self.listen.unwrap_or_else(|| LISTEN.into()),
-            advertise: self.advertise,
-            data_dir,
-            join: self.join.iter().map(|address| address.trim().to_owned()).collect(),
-            bootstrap: self.bootstrap.unwrap_or(default.bootstrap),
-            founding: Founding {
-                partitions: self.partitions,
-                replication_factor: self.replication_factor,
-                vnodes: self.vnodes,
-            },
-            feature_level: self.feature_level,
-            bootstrap_expect: self.bootstrap_expect,
-            zone: self.zone,
-            weight: self.weight.unwrap_or(default.weight),
-            start_timeout: self.start_timeout.map_or(default.start_timeout, Duration::from),
-            timers: Timers::new(
-                self.heartbeat_interval.map(Duration::from),
-                self.election_timeout.map(Duration::from),
-            )?,
-            storage: StorageConfig {
-                memory_limit: bytes(self.memory_limit, default.storage.memory_limit),
-                log_budget: bytes(self.log_budget, default.storage.log_budget),
-                disk_reserve: bytes(self.disk_reserve, default.storage.disk_reserve),
-                snapshot_rate: bytes(self.snapshot_rate, default.storage.snapshot_rate),
-                compaction_rate: bytes(self.compaction_rate, default.storage.compaction_rate),
-            },
-            ..default
-        })
+        }
+        settings.node_config()
     }
+}
+
+impl Args for Settings {
+    fn augment_args(command: Command) -> Command {
+        let in_memory = switch(Arg::new(IN_MEMORY).long("in-memory").value_name("BOOL"))
+            .value_parser(BoolValueParser::new())
+            .help("Keep all data in memory; it is lost when the node stops");
+        command.args(Setting::all(SettingScope::Node).map(flag)).arg(in_memory)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Settings::augment_args(command)
+    }
+}
+
+impl FromArgMatches for Settings {
+    fn from_arg_matches(matches: &ArgMatches) -> clap::error::Result<Settings> {
+        let values = Setting::all(SettingScope::Node).filter_map(|setting| {
+            let value = match setting.value_type() {
+                SettingType::Addresses => addresses(matches.get_many::<String>(setting.name)?),
+                _ => matches.get_one::<SettingValue>(setting.name)?.clone(),
+            };
+            Some((setting.name, value))
+        });
+        Ok(Settings { values: values.collect(), in_memory: matches.get_one(IN_MEMORY).copied() })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> clap::error::Result<()> {
+        *self = Settings::from_arg_matches(matches)?.over(std::mem::take(self));
+        Ok(())
+    }
+}
+
+fn flag(setting: &'static Setting) -> Arg {
+    let default = DEFAULTS.iter().find(|(name, _)| *name == setting.name);
+    let default = default.map_or(setting.default, |(_, text)| text);
+    let arg = Arg::new(setting.name)
+        .long(setting.name.replace('_', "-"))
+        .value_name(setting.value_name)
+        .help(format!("{} [default: {default}]", setting.help));
+    match setting.value_type() {
+        SettingType::Bool => {
+            switch(arg).value_parser(BoolValueParser::new().map(SettingValue::Bool))
+        }
+        SettingType::Path => arg
+            .value_hint(clap::ValueHint::AnyPath)
+            .value_parser(PathBufValueParser::new().map(SettingValue::Path)),
+        SettingType::Addresses => arg.action(ArgAction::Append).value_delimiter(','),
+        _ => arg.value_parser(move |text: &str| from_text(setting, text)),
+    }
+}
+
+/// Accepts `--name`, `--name=true` and `--name=false`.
+fn switch(arg: Arg) -> Arg {
+    arg.num_args(0..=1).require_equals(true).default_missing_value("true")
+}
+
+fn from_text(setting: &Setting, text: &str) -> std::result::Result<SettingValue, String> {
+    match setting.value_type() {
+        // All durations of the CLI share one range.
+        SettingType::Seconds => Ok(Duration::from(text.parse::<Seconds>()?).into()),
+        _ => setting.check(text).map_err(|error| error.message().to_owned()),
+    }
+}
+
+fn from_toml(setting: &Setting, value: &Value) -> std::result::Result<SettingValue, String> {
+    use SettingType as Type;
+    let wrong_type = || format!("`{}` must be {}", setting.name, setting.value_type().expected());
+    match (setting.value_type(), value) {
+        (Type::Text | Type::Path | Type::Bytes, Value::String(text)) => from_text(setting, text),
+        (Type::Integer | Type::Bytes | Type::Float | Type::Seconds, Value::Integer(number)) => {
+            from_text(setting, &number.to_string())
+        }
+        (Type::Float | Type::Seconds, Value::Float(number)) => {
+            from_text(setting, &format!("{number:?}"))
+        }
+        (Type::Bool, Value::Boolean(value)) => Ok((*value).into()),
+        (Type::Addresses, Value::Array(items)) => {
+            let items: Option<Vec<_>> = items.iter().map(Value::as_str).collect();
+            items.map(addresses).ok_or_else(wrong_type)
+        }
+        _ => Err(wrong_type()),
+    }
+}
+
+fn addresses(items: impl IntoIterator<Item = impl AsRef<str>>) -> SettingValue {
+    SettingValue::Addresses(items.into_iter().map(|item| item.as_ref().trim().to_owned()).collect())
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 use clap::{CommandFactory, Parser};
+use kvcore::api::Founding;
 
 use super::*;
 
