@@ -31,16 +31,20 @@ class client {
 public:
     /// Connects to a cluster, and blocks until a member has answered. `endpoints` are members to ask, "HOST:PORT",
     /// several separated by commas. The timeout (default: 5 s) is also that of the client's calls.
-    static result<client> connect(const std::string &endpoints, time_limit timeout = {})
+    /// `named` sets any client option by name.
+    static result<client> connect(const std::string &endpoints, time_limit timeout = {},
+                                  const named_settings &named = {})
     {
         distkv_client *opened = nullptr;
-        distkv_error *failure = detail::settings(timeout).call(
-            [&](const distkv_options *settings) { return distkv_client_open(endpoints.c_str(), settings, &opened); });
+        distkv_error *failure = detail::settings(timeout, named).call([&](const distkv_options *settings) {
+            return distkv_client_open(endpoints.c_str(), settings, &opened);
+        });
         return detail::outcome(failure, client(opened));
     }
-    static future<client> connect_async(const std::string &endpoints, time_limit timeout = {})
+    static future<client> connect_async(const std::string &endpoints, time_limit timeout = {},
+                                        const named_settings &named = {})
     {
-        return detail::begin(timeout, take_client, [&](const distkv_options *settings) {
+        return detail::begin(detail::settings(timeout, named), take_client, [&](const distkv_options *settings) {
             return distkv_client_open_async(endpoints.c_str(), settings);
         });
     }

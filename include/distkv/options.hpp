@@ -10,6 +10,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -20,6 +21,9 @@ namespace distkv {
 
 /// How long a call may take; without one, as long as its client says.
 using time_limit = std::optional<std::chrono::milliseconds>;
+
+/// Node or client options by name, as in {{"memory_limit", "64MiB"}}. See distkv_options_set in distkv.h.
+using named_settings = std::map<std::string, std::string>;
 
 /// How fresh reads must be.
 enum class consistency : int {
@@ -94,6 +98,8 @@ struct node_options {
     std::optional<std::chrono::milliseconds> election_timeout = {};
     std::optional<std::uint32_t> bootstrap_expect = {};
     std::optional<std::uint32_t> feature_level = {};
+    /// Any option by name. Overrides the fields above.
+    named_settings settings = {};
 };
 
 /// What client::tune changes of a cluster; what is not set stays as it is. Bounds stand in distkv.h.

@@ -32,6 +32,11 @@ inline std::uint32_t to_wait(time_limit timeout) noexcept
 class settings {
 public:
     settings(const time_limit &timeout) { within(timeout); }
+    settings(const time_limit &timeout, const named_settings &named)
+    {
+        within(timeout);
+        by_name(named);
+    }
     settings(const read_options &options) { read(options); }
     settings(const write_options &options)
     {
@@ -77,6 +82,7 @@ public:
         if (options.election_timeout) {
             tell(distkv_options_set_election_timeout_ms, to_ms(*options.election_timeout));
         }
+        by_name(options.settings);
     }
     settings(const tuning &tuning)
     {
@@ -112,13 +118,18 @@ private:
     template <class Value>
     using setter = distkv_error *(*)(distkv_options *, Value);
 
-    template <class Value>
-    void tell(setter<Value> apply, Value value)
+    /// Allocates the options on first use. False once a setting has been rejected.
+    bool ready()
     {
         if (options_ == nullptr) {
             options_ = distkv_options_new();
         }
-        if (refused_ == nullptr) {
+        return refused_ == nullptr;
+    }
+    template <class Value>
+    void tell(setter<Value> apply, Value value)
+    {
+        if (ready()) {
             refused_ = apply(options_, value);
         }
     }
@@ -145,6 +156,14 @@ private:
     {
         if (!value.empty()) {
             tell(apply, {reinterpret_cast<const std::uint8_t *>(value.data()), value.size()});
+        }
+    }
+    void by_name(const named_settings &named)
+    {
+        for (const auto &[name, value] : named) {
+            if (ready()) {
+                refused_ = distkv_options_set(options_, name.c_str(), value.c_str());
+            }
         }
     }
     void within(const time_limit &timeout)

@@ -1,28 +1,27 @@
-//! What a caller may say about a node, a client or a call.
+//! Options for nodes, clients, calls and cluster tuning.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, ClientOptions, Error, Kind, NodeConfig, Result, Retune, ScanOptions, Timers,
+    CallOptions, ClientOptions, Error, Kind, NodeConfig, Result, Retune, ScanOptions, Setting,
+    SettingScope, SettingType, Settings,
 };
 
 use crate::error::distkv_error;
 use crate::{bytes, guard, handles};
 
-/// Settings of a node, a client, a call, a scan, or the tuning of a cluster. Whatever takes options copies
-/// them, so that the same ones may be changed, used again, or freed at once. What a setting has no meaning for
-/// ignores it.
+/// Options for a node, a client, a call, a scan or cluster tuning. Functions copy the options that they are
+/// given, so the caller may change, reuse or free them afterwards. A function ignores settings that do not
+/// apply to it.
 #[derive(Default)]
 pub struct distkv_options {
-    pub(crate) node: NodeConfig,
+    pub(crate) settings: Settings,
     tuning: Retune,
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
     timeout: Option<Duration>,
-    heartbeat_interval: Option<Duration>,
-    election_timeout: Option<Duration>,
 }
 
 impl distkv_options {
@@ -30,23 +29,15 @@ impl distkv_options {
     pub(crate) fn for_node(options: *const distkv_options) -> Result<NodeConfig> {
         handles::look_if_any(options, |options| {
             let Some(options) = options else { return Ok(NodeConfig::default()) };
-            let mut config = options.node.clone();
-            if let Some(timeout) = options.timeout {
-                config.start_timeout = timeout;
-            }
-            config.timers = Timers::new(options.heartbeat_interval, options.election_timeout)?;
-            Ok(config)
+            options.settings.node_config()
         })
     }
 
     /// What a client is connected with.
     pub(crate) fn for_client(options: *const distkv_options) -> ClientOptions {
-        let mut client = ClientOptions::default();
-        if let Some(timeout) = timeout(options) {
-            client.timeout = timeout;
-            client.connect_timeout = timeout;
-        }
-        client
+        handles::look_if_any(options, |options| {
+            options.map_or_else(ClientOptions::default, |options| options.settings.client_options())
+        })
     }
 
     /// What a call is made with.
@@ -78,10 +69,6 @@ impl distkv_options {
     }
 }
 
-fn timeout(options: *const distkv_options) -> Option<Duration> {
-    handles::look_if_any(options, |options| options.and_then(|options| options.timeout))
-}
-
 /// New options, all at their defaults; never NULL. Free them with distkv_options_free. Thread-safe;
 /// the options themselves may be changed by one thread at a time.
 #[unsafe(no_mangle)]
@@ -95,202 +82,193 @@ pub extern "C" fn distkv_options_free(options: *mut distkv_options) {
     guard::answer((), || drop(handles::take_back(options)));
 }
 
-/// Node: where to listen, "IP:PORT"; port 0 picks a free one. Default: "127.0.0.1:0". The text is
-/// copied, and checked when the node is opened.
+/// Sets a node or client option by name, replacing any earlier value. Since API version 2.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit"; or
+///              "timeout", which applies to opening a client and becomes the default for its operations.
+/// @param value The value as text: "true" or "false", a number, seconds ("0.5"), a size ("512MiB"), addresses
+///              separated by commas, a string or a path. It is copied. Ranges are validated on opening.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT for a malformed value or an unknown name; the message then lists
+/// the known names. Use the options from one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set(
+    options: *mut distkv_options,
+    name: *const c_char,
+    value: *const c_char,
+) -> *mut distkv_error {
+    set(options, |options| {
+        let name = bytes::text(name, "name")?;
+        match Setting::find(SettingScope::Both, &name)?.value_type() {
+            SettingType::Path => options.settings.set(&name, bytes::path(value, "value")?),
+            _ => options.settings.set(&name, bytes::text(value, "value")?),
+        }
+    })
+}
+
+/// Node: the address to listen on, "IP:PORT"; port 0 picks a free port. Default: "127.0.0.1:0". The string
+/// is copied, and validated when the node is opened.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_listen(
     options: *mut distkv_options,
     listen: *const c_char,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.listen = bytes::text(listen, "listen")?;
-        Ok(())
-    })
+    set(options, |options| options.settings.set("listen", bytes::text(listen, "listen")?))
 }
 
-/// Node: what others are told to dial, "HOST:PORT". Default: the address listened on. The text is
-/// copied, and checked when the node is opened.
+/// Node: the address that other nodes and clients connect to, "HOST:PORT". Default: the listen address. The
+/// string is copied, and validated when the node is opened.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_advertise(
     options: *mut distkv_options,
     advertise: *const c_char,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.advertise = Some(bytes::text(advertise, "advertise")?);
-        Ok(())
-    })
+    set(options, |options| options.settings.set("advertise", bytes::text(advertise, "advertise")?))
 }
 
-/// Node: the directory that holds its identity, log and data. Default: none, the node keeps all in
-/// memory and is forgotten with its process. The path is copied; it may be any bytes.
+/// Node: the directory for its identity, log and data. Default: none; data is kept in memory and lost when
+/// the node stops. The path is copied and need not be UTF-8.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_data_dir(
     options: *mut distkv_options,
     data_dir: *const c_char,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.data_dir = Some(bytes::path(data_dir, "data_dir")?);
-        Ok(())
-    })
+    set(options, |options| options.settings.set("data_dir", bytes::path(data_dir, "data_dir")?))
 }
 
-/// Node: adds the address of a member, "HOST:PORT", that may be asked to let the node in. Default:
-/// none, the node founds a cluster of its own if its directory is empty. The text is copied, and
-/// checked when the node is opened.
+/// Node: adds the address, "HOST:PORT", of a member of the cluster to join. Default: none; a node without
+/// data bootstraps a new cluster. The string is copied, and validated when the node is opened.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_add_join(
     options: *mut distkv_options,
     address: *const c_char,
 ) -> *mut distkv_error {
     set(options, |options| {
-        options.node.join.push(bytes::text(address, "address")?);
+        options.settings.add_join(bytes::text(address, "address")?);
         Ok(())
     })
 }
 
-/// Node: its failure zone (rack, data centre). A zone repeats among the nodes of a partition only
-/// when no other is left. Default: none. The text is copied.
+/// Node: its failure zone (rack, data centre). Two replicas of a partition share a zone only if no other
+/// zone is available. Default: none. The string is copied.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_zone(
     options: *mut distkv_options,
     zone: *const c_char,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.zone = Some(bytes::text(zone, "zone")?);
-        Ok(())
-    })
+    set(options, |options| options.settings.set("zone", bytes::text(zone, "zone")?))
 }
 
-/// Node: its share of the data against others', 0.01 to 100. Default: 1.
+/// Node: its relative share of the data, 0.01 to 100. Default: 1.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_weight(
     options: *mut distkv_options,
     weight: f64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.weight = weight;
-        Ok(())
-    })
+    set(options, |options| options.settings.set("weight", weight))
 }
 
-/// Node: bytes of memory for what it stores: with a data directory for caches and tables that are not
-/// written out yet, without one for all keys and values. 16 MiB to 1 TiB. Default: 512 MiB.
+/// Node: bytes of memory for caches and memtables, or for all data if there is no data directory. 16 MiB to
+/// 1 TiB. Default: 512 MiB, at most a quarter of the cgroup's limit.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_memory_limit(
     options: *mut distkv_options,
     bytes: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.storage.memory_limit = bytes;
-        Ok(())
-    })
+    set(options, |options| options.settings.set("memory_limit", bytes))
 }
 
-/// Node: bytes that its log of all replicas may take. 64 MiB to 1 TiB. Default: 1 GiB.
+/// Node: bytes that the Raft logs of all its replicas may use. 64 MiB to 1 TiB. Default: 1 GiB.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_log_budget(
     options: *mut distkv_options,
     bytes: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.storage.log_budget = bytes;
-        Ok(())
-    })
+    set(options, |options| options.settings.set("log_budget", bytes))
 }
 
-/// Node: bytes of disk held back to clear up with when it is full, a sixteenth of the file system at
-/// most. 0, or 1 MiB to 1 TiB. Default: 256 MiB.
+/// Node: bytes reserved for recovery from a full disk, at most a sixteenth of the file system. 0, or 1 MiB
+/// to 1 TiB. Default: 256 MiB.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_disk_reserve(
     options: *mut distkv_options,
     bytes: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.storage.disk_reserve = bytes;
-        Ok(())
-    })
+    set(options, |options| options.settings.set("disk_reserve", bytes))
 }
 
-/// Node: bytes a second that it sends of snapshots to other replicas. 1 MiB to just below 4 GiB.
-/// Default: 16 MiB.
+/// Node: the rate limit for sending snapshots, in bytes per second. 1 MiB to just below 4 GiB. Default: 16
+/// MiB.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_snapshot_rate(
     options: *mut distkv_options,
     bytes_a_second: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.storage.snapshot_rate = bytes_a_second;
-        Ok(())
-    })
+    set(options, |options| options.settings.set("snapshot_rate", bytes_a_second))
 }
 
-/// Node: bytes a second that are written to disk in the background. 1 MiB to 16 GiB. Default: 256 MiB.
+/// Node: the rate limit for background disk writes, in bytes per second. 1 MiB to 16 GiB. Default: 256 MiB.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_compaction_rate(
     options: *mut distkv_options,
     bytes_a_second: u64,
 ) -> *mut distkv_error {
-    set(options, |options| {
-        options.node.storage.compaction_rate = bytes_a_second;
-        Ok(())
-    })
+    set(options, |options| options.settings.set("compaction_rate", bytes_a_second))
 }
 
 /// Node: milliseconds between Raft heartbeats, 10 to a third of the election timeout; keep it above the
 /// round trip between nodes. Default: a quarter of the election timeout. Checked when the node is opened.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_heartbeat_interval_ms(
     options: *mut distkv_options,
     interval_ms: u32,
 ) -> *mut distkv_error {
     set(options, |options| {
-        options.heartbeat_interval = Some(Duration::from_millis(interval_ms.into()));
-        Ok(())
+        options.settings.set("heartbeat_interval", Duration::from_millis(interval_ms.into()))
     })
 }
 
 /// Node: milliseconds that followers wait for a silent leader before they may elect another, 100 to
 /// 10,000. Default: 1,000. Checked when the node is opened.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_election_timeout_ms(
     options: *mut distkv_options,
     timeout_ms: u32,
 ) -> *mut distkv_error {
     set(options, |options| {
-        options.election_timeout = Some(Duration::from_millis(timeout_ms.into()));
-        Ok(())
+        options.settings.set("election_timeout", Duration::from_millis(timeout_ms.into()))
     })
 }
 
-/// Tuning: replicas on their way to one node at a time, 1 to 64. Default: stays as it is, 1 at first.
+/// Tuning: the maximum number of concurrent replica moves to one node, 1 to 64. Default: unchanged (1 in a
+/// new cluster).
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_moves_per_node(
     options: *mut distkv_options,
@@ -302,10 +280,11 @@ pub extern "C" fn distkv_options_set_moves_per_node(
     })
 }
 
-/// Tuning: bytes a second that each node sends of replicas, 1 MiB to just below 4 GiB; a node whose own
-/// snapshot rate is lower keeps to that. 0: each node's own. Default: stays as it is, 0 at first.
+/// Tuning: each node's rate limit for sending replicas, in bytes per second, 1 MiB to just below 4 GiB. A
+/// node's own snapshot rate applies if it is lower, or if this is 0. Default: unchanged (0 in a new
+/// cluster).
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_move_rate(
     options: *mut distkv_options,
@@ -317,10 +296,10 @@ pub extern "C" fn distkv_options_set_move_rate(
     })
 }
 
-/// Tuning: whether no more moves are to begin; those under way are finished. Default: stays as it is,
-/// false at first.
+/// Tuning: pauses rebalancing. Moves in flight finish, and no new ones start. Default: unchanged (false in
+/// a new cluster).
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_paused(
     options: *mut distkv_options,
@@ -332,10 +311,10 @@ pub extern "C" fn distkv_options_set_paused(
     })
 }
 
-/// Tuning: milliseconds without a link after which a node counts as dead, and its replicas are made
-/// anew on others; 1,000 to 86,400,000. Default: stays as it is, 300,000 at first.
+/// Tuning: milliseconds after which an unreachable node is declared dead and its replicas are rebuilt on
+/// other nodes, 1,000 to 86,400,000. Default: unchanged (300,000 in a new cluster).
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_dead_node_timeout_ms(
     options: *mut distkv_options,
@@ -347,11 +326,10 @@ pub extern "C" fn distkv_options_set_dead_node_timeout_ms(
     })
 }
 
-/// Tuning: if this part of the nodes or more vanishes at once, none of it is taken for dead; 0.001 to
-/// 1.001, which takes any number for dead. It is kept in thousandths. Default: stays as it is, 0.5 at
-/// first.
+/// Tuning: if at least this fraction of the nodes is unreachable at once, none is declared dead. 0.001 to
+/// 1.001, rounded to thousandths; 1.001 disables the check. Default: unchanged (0.5 in a new cluster).
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_max_dead_fraction(
     options: *mut distkv_options,
@@ -369,11 +347,11 @@ pub extern "C" fn distkv_options_set_max_dead_fraction(
     })
 }
 
-/// How long, in milliseconds and at least 1, the call may take that is given these options: opening a
-/// node (default: 60,000), opening a client (default: 5,000), or a call of a client. What a client
-/// was opened with is also the default of its calls.
+/// The timeout, in milliseconds and at least 1, of the call that is given these options: opening a node
+/// (default: 60,000), opening a client (default: 5,000) or a client operation. The timeout that a client
+/// was opened with is the default for its operations.
 ///
-/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_timeout_ms(
     options: *mut distkv_options,
@@ -386,8 +364,10 @@ pub extern "C" fn distkv_options_set_timeout_ms(
                 .with("value", timeout_ms)
                 .with("least", 1));
         }
-        options.timeout = Some(Duration::from_millis(timeout_ms.into()));
-        Ok(())
+        let timeout = Duration::from_millis(timeout_ms.into());
+        options.timeout = Some(timeout);
+        options.settings.set("start_timeout", timeout)?;
+        options.settings.set("timeout", timeout)
     })
 }
 
@@ -396,15 +376,6 @@ pub(crate) fn set(
     set: impl FnOnce(&mut distkv_options) -> Result<()>,
 ) -> *mut distkv_error {
     guard::call(|| handles::change(options, "options", set))
-}
-
-/// A number that is wider in C than here, so that a wrong one is told and not cut off.
-pub(crate) fn narrow<T: TryFrom<u32>>(name: &'static str, value: u32) -> Result<T> {
-    T::try_from(value).map_err(|_| {
-        Error::new(Kind::InvalidArgument, "setting out of range")
-            .with("setting", name)
-            .with("value", value)
-    })
 }
 
 #[cfg(test)]

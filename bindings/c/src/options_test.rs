@@ -133,3 +133,29 @@ fn options_that_are_null_are_named() {
         assert_eq!(code(error), DISTKV_INVALID_ARGUMENT);
     }
 }
+
+#[test]
+fn options_are_set_by_name() {
+    let options = distkv_options_new();
+    for (name, value, expected) in [
+        (c"memory_limit", c"64MiB", DISTKV_OK),
+        (c"data_dir", c"/\xff", DISTKV_OK),
+        (c"join", c"a:1,b:2", DISTKV_OK),
+        (c"timeout", c"1.5", DISTKV_OK),
+        (c"memory_limit", c"much", DISTKV_INVALID_ARGUMENT),
+        (c"zone", c"\xff", DISTKV_INVALID_ARGUMENT),
+        (c"lisen", c"", DISTKV_INVALID_ARGUMENT),
+    ] {
+        assert_eq!(code(distkv_options_set(options, name.as_ptr(), value.as_ptr())), expected);
+    }
+    for (name, value) in [(ptr::null(), c"z".as_ptr()), (c"zone".as_ptr(), ptr::null())] {
+        assert_eq!(code(distkv_options_set(options, name, value)), DISTKV_INVALID_ARGUMENT);
+    }
+    assert_eq!(code(distkv_options_add_join(options, c"c:3".as_ptr())), DISTKV_OK);
+    let config = distkv_options::for_node(options).unwrap();
+    assert_eq!(config.storage.memory_limit, 64 << 20);
+    assert_eq!(config.data_dir.unwrap().as_os_str().as_encoded_bytes(), b"/\xff");
+    assert_eq!(config.join, ["a:1", "b:2", "c:3"]);
+    assert_eq!(distkv_options::for_client(options).timeout, Duration::from_millis(1500));
+    distkv_options_free(options);
+}
