@@ -18,7 +18,7 @@ import atexit
 import importlib
 from types import ModuleType
 
-from . import _native
+from . import _native, _records, _settings  # noqa: F401 (the extension module uses _records)
 from ._entry import Entry
 from ._errors import (
     CancelledError,
@@ -96,4 +96,5 @@ def __getattr__(name: str) -> ModuleType:
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
+_settings.describe(Node, _native.NODE_SETTINGS)
 atexit.register(_native.close_all)

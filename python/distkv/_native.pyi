@@ -2,18 +2,22 @@
 
 from asyncio import Future
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from inspect import Signature
 from os import PathLike
 from types import GenericAlias, TracebackType
-from typing import Any, Final, Generic, Literal, Self, TypeAlias, TypeVar, final, overload
+from typing import Any, ClassVar, Final, Generic, Literal, Self, TypeAlias, TypeVar, Unpack, final, overload
 
 from typing_extensions import Buffer
 
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
+from ._settings import ClientSettings, Settings
 from ._status import Member, Status
 
 __all__ = [
+    "CLIENT_SETTINGS",
     "KINDS",
+    "NODE_SETTINGS",
     "Awaited",
     "Client",
     "Node",
@@ -34,48 +38,28 @@ _T_co = TypeVar("_T_co", covariant=True)
 
 __version__: str
 KINDS: Final[tuple[tuple[int, str, bool, bool], ...]]
+NODE_SETTINGS: Final[list[tuple[str, str]]]
+CLIENT_SETTINGS: Final[list[tuple[str, str]]]
 
-def connect(endpoints: str, *, timeout: float = 5.0) -> Client: ...
-def open(path: str | PathLike[str]) -> Client: ...
+def connect(endpoints: str, *, timeout: float = 5.0, **settings: Unpack[ClientSettings]) -> Client: ...
+def open(path: str | PathLike[str], **settings: Unpack[Settings]) -> Client: ...
 def close_all() -> None: ...
 def run(arguments: Sequence[str]) -> int: ...
 def _panic(client: Client | None = None) -> None: ...
 @final
 class Awaited:
     def __new__(cls) -> Self: ...
-    def connect(self, endpoints: str, timeout: float) -> Future[Client]: ...
-    def open(self, path: str | PathLike[str]) -> Future[Client]: ...
-    def node(self, *args: Any, **settings: Any) -> Future[Node]: ...
+    def connect(self, endpoints: str, timeout: float, **settings: Any) -> Future[Client]: ...
+    def open(self, path: str | PathLike[str], **settings: Any) -> Future[Client]: ...
+    def node(self, data_dir: str | PathLike[str] | None, **settings: Any) -> Future[Node]: ...
     def status(self, node: Node) -> Future[Status]: ...
     def leave(self, node: Node) -> Future[None]: ...
     def departed(self, node: Node) -> Future[None]: ...
 
 @final
 class Node:
-    def __new__(
-        cls,
-        data_dir: str | PathLike[str] | None = None,
-        *,
-        listen: str = "127.0.0.1:0",
-        join: Sequence[str] = (),
-        partitions: int | None = None,
-        replication_factor: int | None = None,
-        vnodes: int | None = None,
-        advertise: str | None = None,
-        bootstrap: bool = False,
-        zone: str | None = None,
-        weight: float = 1.0,
-        start_timeout: float = 60.0,
-        memory_limit: int | None = None,
-        log_budget: int | None = None,
-        disk_reserve: int | None = None,
-        snapshot_rate: int | None = None,
-        compaction_rate: int | None = None,
-        heartbeat_interval: float | None = None,
-        election_timeout: float | None = None,
-        bootstrap_expect: int | None = None,
-        feature_level: int | None = None,
-    ) -> Self: ...
+    __signature__: ClassVar[Signature]
+    def __new__(cls, data_dir: str | PathLike[str] | None = None, **settings: Unpack[Settings]) -> Self: ...
     @property
     def id(self) -> str: ...
     @property

@@ -1,11 +1,16 @@
-"""The types of a node's settings."""
+"""The keywords of nodes and clients. A test compares the TypedDicts with the core's table of settings."""
 
+import textwrap
 from collections.abc import Sequence
-from typing import TypedDict
+from inspect import Parameter, Signature
+from typing import Any, TypedDict
+
+# Shown in the signature of `Node`. All other keywords default to None.
+_DEFAULTS = {"listen": "127.0.0.1:0", "join": (), "bootstrap": False, "weight": 1.0, "start_timeout": 60.0}
 
 
 class Settings(TypedDict, total=False):
-    """The keywords of `distkv.Node`."""
+    """The keywords of `distkv.Node` and `distkv.open`."""
 
     listen: str
     join: Sequence[str]
@@ -26,3 +31,18 @@ class Settings(TypedDict, total=False):
     election_timeout: float | None
     bootstrap_expect: int | None
     feature_level: int | None
+
+
+class ClientSettings(TypedDict, total=False):
+    """The keywords of `distkv.connect` other than `timeout`."""
+
+
+def describe(node_class: Any, table: Sequence[tuple[str, str]]) -> None:
+    """Lists the table's settings in the signature and docstring of `Node`, for `help` and completion."""
+    names = (name for name, _ in table if name != "data_dir")
+    keywords = (Parameter(name, Parameter.KEYWORD_ONLY, default=_DEFAULTS.get(name)) for name in names)
+    data_dir = Parameter("data_dir", Parameter.POSITIONAL_OR_KEYWORD, default=None)
+    node_class.__signature__ = Signature([data_dir, *keywords])
+    lines = (textwrap.fill(f"{name}: {text}", 100, subsequent_indent="    ") for name, text in table)
+    note = "Sizes are integers, in bytes."
+    node_class.__doc__ = "\n".join([node_class.__doc__ or "", "", *lines, "", note])

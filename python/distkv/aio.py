@@ -41,6 +41,7 @@ import distkv
 from . import _native
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
+from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
 from ._status import Member, Status
 
@@ -418,7 +419,7 @@ class Node:
         """Leaves the cluster; returns when that is done, and the node is to be closed. Who cancels it ends the wait, and
         not the leaving."""
         if not await _ends(self._awaited.leave(self._running()), timeout):
-            raise distkv.TimeoutError(f"the node has not left yet, and goes on leaving; node=`{self.id}`")
+            raise distkv.TimeoutError(f"timed out waiting; the node is still leaving; node=`{self.id}`")
 
     async def wait_departed(self, *, timeout: float | None = None) -> bool:
         """Waits until the node is no longer a member of the cluster; whether that is so."""
@@ -469,15 +470,15 @@ class _Opening:
             await self._client.close()
 
 
-def connect(endpoints: str, *, timeout: float = 5.0) -> _Opening:
+def connect(endpoints: str, *, timeout: float = 5.0, **settings: Unpack[_ClientSettings]) -> _Opening:
     """Connects to a cluster through any of its members: `await` it, or use it with `async with`.
 
     endpoints: `HOST:PORT` of members, separated by commas.
     timeout: seconds that connecting may take, and each call that does not say so itself.
     """
-    return _Opening(lambda awaited: awaited.connect(endpoints, timeout))
+    return _Opening(lambda awaited: awaited.connect(endpoints, timeout, **settings))
 
 
-def open(path: str | PathLike[str]) -> _Opening:
+def open(path: str | PathLike[str], **settings: Unpack[_Settings]) -> _Opening:
     """Opens a store in a directory: a node of its own in this process, and a client over it."""
-    return _Opening(lambda awaited: awaited.open(path))
+    return _Opening(lambda awaited: awaited.open(path, **settings))

@@ -1,4 +1,4 @@
-//! `distkv.Client`: what is asked of the cluster, and told about it.
+//! The status and cluster administration methods of `distkv.Client`.
 
 use kvcore::api::{self, PartitionId};
 use pyo3::prelude::*;
@@ -17,7 +17,7 @@ impl Client {
     ///     (8, 0, ())
     fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let show = |py: Python<'_>, status| object(py, convert::status(py, &status)?);
+            let show = |py: Python<'_>, status| object(py, convert::record(py, "Status", &status)?);
             self.call(py, api::Client::status, show)
         })
     }
@@ -29,7 +29,7 @@ impl Client {
     fn members<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             self.call(py, api::Client::members, |py, members| {
-                let members = members.iter().map(|member| convert::member(py, member));
+                let members = members.iter().map(|member| convert::record(py, "Member", member));
                 object(py, members.collect::<PyResult<Vec<_>>>()?)
             })
         })
@@ -42,7 +42,7 @@ impl Client {
     ///     ([8], ())
     fn ring<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let show = |py: Python<'_>, ring| object(py, ring::ring(py, &ring)?);
+            let show = |py: Python<'_>, ring| object(py, convert::record(py, "Ring", &ring)?);
             self.call(py, api::Client::ring, show)
         })
     }
@@ -69,7 +69,7 @@ impl Client {
             let with = with_nodes.into_iter().map(api::Newcomer::from).collect();
             let without = without_nodes.iter().map(|node| ring::node_id(py, node));
             let without = without.collect::<PyResult<_>>()?;
-            let show = |py: Python<'_>, plan| object(py, ring::plan(py, &plan)?);
+            let show = |py: Python<'_>, plan| object(py, convert::record(py, "Plan", &plan)?);
             self.call(py, move |client| client.plan(with, without, options), show)
         })
     }
@@ -162,7 +162,7 @@ impl Client {
             let wanted =
                 Wanted { moves_per_node, move_rate, paused, dead_node_timeout, max_dead_fraction };
             let change = wanted.change(py)?;
-            let show = |py: Python<'_>, tuning| object(py, ring::tuning(py, &tuning)?);
+            let show = |py: Python<'_>, tuning| object(py, convert::record(py, "Tuning", &tuning)?);
             self.call(py, move |client| client.tune(change, options), show)
         })
     }

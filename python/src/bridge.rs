@@ -1,8 +1,8 @@
-//! Results for asyncio: futures of an event loop, which that loop's own thread settles.
+//! Delivers results to asyncio futures on the event loop's own thread.
 //!
-//! An operation ends on a thread of the library's, one of few that also serve others. It must not wait there for
-//! the GIL, so all that it does is to put its result into a queue, and to wake the loop through a pair of sockets if
-//! nobody has. The loop then settles all that has ended by then in one go.
+//! An operation completes on one of a few shared runtime threads, which must never wait for the GIL. That thread only
+//! queues the result and, unless a wakeup is pending, wakes the loop through a socket pair. The loop then resolves all
+//! queued futures in one batch.
 
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
@@ -99,7 +99,8 @@ impl Bridge {
     fn to(event_loop: &Bound<'_, PyAny>) -> PyResult<Arc<Bridge>> {
         let py = event_loop.py();
         let (wake, woken) = pair().map_err(|error| {
-            let error = Error::internal("no sockets to wake an event loop with").because(error);
+            let error =
+                Error::internal("cannot create the event loop's wakeup sockets").because(error);
             exception(py, &error)
         })?;
         let fd = woken.as_raw_fd();

@@ -1,8 +1,7 @@
-//! Large values without a copy, in and out. One of the few places with `unsafe`.
+//! Zero-copy transfer of large values in both directions. Uses `unsafe`.
 //!
-//! A large value that is put is not copied if it is `bytes`, or a view of them, which nobody can change. The library
-//! then holds on to the object until the write is decided, and lets go of it without waiting for the GIL. What could be
-//! changed meanwhile is copied.
+//! A large value is not copied on put if it is immutable: `bytes` or a view of `bytes`. The library keeps a reference
+//! until the write completes, and releases it without waiting for the GIL. Mutable buffers are copied.
 
 #![allow(unsafe_code, reason = "fills in the struct by which Python looks at memory")]
 
@@ -61,7 +60,7 @@ impl Value {
     ) -> PyResult<()> {
         let bytes = &slf.get().0;
         let length = ffi::Py_ssize_t::try_from(bytes.len())
-            .map_err(|_| PyBufferError::new_err("the value is too large to look at"))?;
+            .map_err(|_| PyBufferError::new_err("the value is too large for a memoryview"))?;
         let start = bytes.as_ptr().cast_mut().cast();
         // SAFETY: `view` is Python's. The bytes lie where they are, unchanged, for as long as `slf` is there, and the
         // view holds on to that. Nobody writes to them: the view is for reading only.

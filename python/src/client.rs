@@ -1,4 +1,4 @@
-//! `distkv.Client`: the handle with the verbs.
+//! `distkv.Client` and its key-value operations.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a client holds on to.
+//! The core client behind a `distkv.Client`, and the node that it keeps alive, if any.
 
 use kvcore::api::{self, Result};
 

@@ -1,15 +1,14 @@
-//! From Python's values to the core's, and back.
+//! Conversions between Python values and the core's types.
 
 use std::time::Duration;
 
-use kvcore::api::{
-    Bytes, CallOptions, Consistency, Entry, Error, Kind, MemberStatus, Prefer, Status,
-};
+use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Error, Kind, Prefer};
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyDict, PyString, PyTuple, PyType};
+use pyo3::types::{PyBytes, PyString, PyType};
+use serde::Serialize;
 
 use crate::buffer;
 use crate::errors::exception;
@@ -170,45 +169,15 @@ pub fn entry<'py>(py: Python<'py>, entry: &Entry) -> PyResult<Bound<'py, PyAny>>
     CLASS.import(py, "distkv._entry", "Entry")?.call1((value, entry.revision, consistency))
 }
 
-/// A node's view of itself and its cluster, as `distkv.Status`.
-pub fn status<'py>(py: Python<'py>, status: &Status) -> PyResult<Bound<'py, PyAny>> {
-    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    let fields = PyDict::new(py);
-    fields.set_item("node", &status.node)?;
-    fields.set_item("cluster", &status.cluster)?;
-    fields.set_item("address", &status.address)?;
-    fields.set_item("version", &status.version)?;
-    fields.set_item("epoch", status.epoch)?;
-    fields.set_item("partitions", status.partitions)?;
-    fields.set_item("replication_factor", status.replication_factor)?;
-    fields.set_item("replicas", status.replicas)?;
-    fields.set_item("leaders", status.leaders)?;
-    fields.set_item("leaderless", status.leaderless)?;
-    fields.set_item("lagging", status.lagging)?;
-    fields.set_item("moves", status.moves)?;
-    fields.set_item("under_replicated", status.under_replicated)?;
-    fields.set_item("durable", status.durable)?;
-    fields.set_item("damaged", status.damaged)?;
-    fields.set_item("full", status.full)?;
-    fields.set_item("leaving", status.leaving)?;
-    fields.set_item("metadata_leader", status.metadata_leader.as_deref())?;
-    fields.set_item("snapshot_bytes_received", status.snapshot_bytes_received)?;
-    fields.set_item("joint", status.joint)?;
-    fields.set_item("learners", status.learners)?;
-    fields.set_item("stuck", PyTuple::new(py, &status.stuck)?)?;
-    CLASS.import(py, "distkv._status", "Status")?.call((), Some(&fields))
-}
-
-/// One member of the cluster, as `distkv.Member`.
-pub fn member<'py>(py: Python<'py>, member: &MemberStatus) -> PyResult<Bound<'py, PyAny>> {
-    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    let fields = PyDict::new(py);
-    fields.set_item("id", &member.id)?;
-    fields.set_item("address", &member.address)?;
-    fields.set_item("state", &member.state)?;
-    fields.set_item("weight", member.weight)?;
-    fields.set_item("zone", member.zone.as_deref())?;
-    fields.set_item("replicas", member.replicas)?;
-    fields.set_item("leaders", member.leaders)?;
-    CLASS.import(py, "distkv._status", "Member")?.call((), Some(&fields))
+/// Builds the dataclass `distkv.<class>` from the serde form of a status record.
+pub fn record<'py>(
+    py: Python<'py>,
+    class: &str,
+    record: &impl Serialize,
+) -> PyResult<Bound<'py, PyAny>> {
+    static DECODE: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let json = serde_json::to_string(record).map_err(|error| {
+        exception(py, &Error::internal("cannot serialize a status record").because(error))
+    })?;
+    DECODE.import(py, "distkv._records", "decode")?.call1((class, json))
 }

@@ -1,20 +1,17 @@
-//! `distkv._native`: the part of the Python package that is written in Rust.
+//! `distkv._native`: the extension module of the Python package.
 //!
-//! Python's `distkv.Node`, `distkv.Client` and `distkv.Scan` are the handles of the same names in
-//! `kvcore::api`. Six rules hold for all that stands here:
+//! `distkv.Node`, `distkv.Client` and `distkv.Scan` wrap the handles of `kvcore::api`. Invariants:
 //!
-//! - A call that may block lets go of the GIL and looks for signals every 50 ms, so that other threads
-//!   run and Ctrl-C works (`wait`).
-//! - A handle may be closed at any moment by any thread, by the garbage collector or at the end of the
-//!   interpreter; later calls raise `ClosedError`, and closing never happens with the GIL held
-//!   (`handle`).
-//! - An error is raised as the class that `distkv._errors` has for its kind; a panic becomes
-//!   `InternalError`, since `PanicException` would slip through `except Exception` (`errors`).
-//! - What comes in from Python is copied, so that the store never holds on to the interpreter's objects
-//!   (`convert`, `many`, `ring`); but for large values that nobody can change (`buffer`).
-//! - What Python hands in to be called is called by the thread that handed it in, never by one of the
-//!   library's (`update`).
-//! - What asyncio waits for is settled by the event loop's own thread; none of the library's waits for the GIL
+//! - A blocking call releases the GIL and checks for signals every 50 ms, so other threads run and
+//!   Ctrl-C works (`wait`).
+//! - Any thread, the garbage collector or interpreter shutdown may close a handle at any time. Later
+//!   calls raise `ClosedError`. The GIL is never held while closing (`handle`).
+//! - Each error kind is raised as its class in `distkv._errors`. A panic becomes `InternalError`,
+//!   because `except Exception` does not catch `PanicException` (`errors`).
+//! - Arguments are copied, so the store holds no Python objects (`convert`, `many`, `ring`,
+//!   `settings`). The exception is large immutable values (`buffer`).
+//! - A Python callback runs on the calling thread, never on a runtime thread (`update`).
+//! - asyncio futures are resolved on the event loop's thread; no runtime thread waits for the GIL
 //!   (`bridge`).
 
 mod administration;
@@ -32,11 +29,12 @@ mod opening;
 mod program;
 mod ring;
 mod scan;
+mod settings;
 mod thread_exit;
 mod update;
 mod wait;
 
-use kvcore::api::{self, Bytes, CallOptions};
+use kvcore::api::{self, Bytes, CallOptions, SettingScope};
 use pyo3::prelude::*;
 
 use errors::guard;
@@ -45,6 +43,8 @@ use errors::guard;
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("__version__", api::VERSION)?;
     module.add("KINDS", errors::table(module.py())?)?;
+    module.add("NODE_SETTINGS", settings::table(SettingScope::Node))?;
+    module.add("CLIENT_SETTINGS", settings::table(SettingScope::Client))?;
     module.add_class::<node::Node>()?;
     module.add_class::<client::Client>()?;
     module.add_class::<scan::Scan>()?;

@@ -1,4 +1,4 @@
-//! Many keys in one call: from Python's iterables to the core's lists, and what became of each key back.
+//! Converts the arguments and per-key results of multi-key operations.
 
 use kvcore::api::{Bytes, Change, Error, Kind, Result};
 use pyo3::buffer::PyBuffer;

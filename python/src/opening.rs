@@ -1,18 +1,19 @@
-//! `distkv.connect` and `distkv.open`: the ways to a client, waited for or awaited.
+//! `distkv.connect` and `distkv.open`, and the asyncio variants of these and of the node's methods.
 
 use std::path::PathBuf;
 
-use kvcore::api::{self, ClientOptions, NodeConfig};
+use kvcore::api;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyTuple};
+use pyo3::types::PyDict;
 
 use crate::bridge::Bridges;
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::convert;
 use crate::errors::{guard, raise};
-use crate::node::{Node, Settings};
+use crate::node::Node;
+use crate::settings::{client_options, node_config};
 use crate::wait::wait;
 
 /// Connects to a cluster through any of its members; the client finds the others itself.
@@ -23,22 +24,22 @@ use crate::wait::wait;
 ///     >>> with distkv.Node() as node, distkv.connect(node.address) as db:
 ///     ...     db.get("greeting")
 #[pyfunction]
-#[pyo3(signature = (endpoints, *, timeout=5.0))]
-pub fn connect(py: Python<'_>, endpoints: &str, timeout: f64) -> PyResult<Client> {
+#[pyo3(signature = (endpoints, *, timeout=5.0, **settings))]
+pub fn connect(
+    py: Python<'_>,
+    endpoints: &str,
+    timeout: f64,
+    settings: Option<&Bound<'_, PyDict>>,
+) -> PyResult<Client> {
     guard(py, || {
-        let options = options(py, timeout)?;
+        let options = client_options(py, timeout, settings)?;
         let client = wait(py, || api::Client::connect(endpoints, options))?;
         Ok(Client::new(Connection::remote(client)))
     })
 }
 
-fn options(py: Python<'_>, timeout: f64) -> PyResult<ClientOptions> {
-    let timeout = convert::seconds(py, "timeout", timeout)?;
-    Ok(ClientOptions { timeout, connect_timeout: timeout, ..ClientOptions::default() })
-}
-
 /// Opens a store in a directory: a node of its own in this process, and a client over it. Closing the
-/// client stops the node.
+/// client stops the node. Takes the same keywords as `Node`.
 ///
 ///     >>> with distkv.open("data") as db:
 ///     ...     revision = db.put("greeting", "hello")
@@ -46,15 +47,17 @@ fn options(py: Python<'_>, timeout: f64) -> PyResult<ClientOptions> {
 ///     ...     db.get("greeting")
 ///     b'hello'
 #[pyfunction]
-pub fn open(py: Python<'_>, path: PathBuf) -> PyResult<Client> {
+#[pyo3(signature = (path, **settings))]
+pub fn open(
+    py: Python<'_>,
+    path: PathBuf,
+    settings: Option<&Bound<'_, PyDict>>,
+) -> PyResult<Client> {
     guard(py, || {
-        let node = wait(py, || api::Node::start(store(path)))?;
+        let config = node_config(py, "open", Some(path), settings)?;
+        let node = wait(py, || api::Node::start(config))?;
         own(py, node)
     })
-}
-
-fn store(path: PathBuf) -> NodeConfig {
-    NodeConfig { data_dir: Some(path), ..NodeConfig::default() }
 }
 
 /// A client over a node of its own.
@@ -76,14 +79,16 @@ impl Awaited {
         Awaited::default()
     }
 
+    #[pyo3(signature = (endpoints, timeout, **settings))]
     fn connect<'py>(
         &self,
         py: Python<'py>,
         endpoints: &str,
         timeout: f64,
+        settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let options = options(py, timeout)?;
+            let options = client_options(py, timeout, settings)?;
             let start = || api::Client::connect(endpoints, options);
             self.0.begin(py, start, |py, client| {
                 Client::new(Connection::remote(client)).into_py_any(py)
@@ -91,22 +96,29 @@ impl Awaited {
         })
     }
 
-    fn open<'py>(&self, py: Python<'py>, path: PathBuf) -> PyResult<Bound<'py, PyAny>> {
+    #[pyo3(signature = (path, **settings))]
+    fn open<'py>(
+        &self,
+        py: Python<'py>,
+        path: PathBuf,
+        settings: Option<&Bound<'_, PyDict>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let start = || api::Node::start(store(path));
+            let config = node_config(py, "open", Some(path), settings)?;
+            let start = || api::Node::start(config);
             self.0.begin(py, start, |py, node| own(py, node)?.into_py_any(py))
         })
     }
 
-    #[pyo3(signature = (*args, **settings))]
+    #[pyo3(signature = (data_dir, **settings))]
     fn node<'py>(
         &self,
         py: Python<'py>,
-        args: &Bound<'py, PyTuple>,
+        data_dir: Option<PathBuf>,
         settings: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let config = Settings::parse(py, args, settings)?;
+            let config = node_config(py, "Node", data_dir, settings)?;
             self.0.begin(
                 py,
                 || api::Node::start(config),
@@ -118,7 +130,8 @@ impl Awaited {
     fn status<'py>(&self, py: Python<'py>, node: &Node) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let node = node.running(py)?;
-            let show = |py: Python<'_>, status| Ok(convert::status(py, &status)?.unbind());
+            let show =
+                |py: Python<'_>, status| Ok(convert::record(py, "Status", &status)?.unbind());
             self.0.begin(py, move || node.status(), show)
         })
     }

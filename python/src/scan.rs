@@ -108,7 +108,7 @@ impl Scan {
                 return Ok(());
             }
             Page::Awaited => {
-                let busy = "another thread waits for the next page of the scan";
+                let busy = "another thread is reading this scan; use one thread at a time";
                 return Err(exception(py, &Error::new(Kind::InvalidArgument, busy)));
             }
         };
@@ -145,7 +145,7 @@ impl Scan {
             raise(py, self.client.check())?;
             let scan = get(py, &self.handle)?;
             let bridges = self.bridges.as_ref().ok_or_else(|| {
-                exception(py, &Error::internal("a scan that waits has no pages to wait for"))
+                exception(py, &Error::internal("a blocking scan cannot be awaited"))
             })?;
             let keys_only = self.keys_only;
             bridges.begin(

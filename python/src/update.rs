@@ -1,7 +1,7 @@
-//! `Client.update`: a value read, made into another one and put in its place, if nobody came in between.
+//! `Client.update`: an atomic read-modify-write that retries on conflict.
 //!
-//! The core hands out each value, and the thread that called us makes another one of it. Python's `change` is never called
-//! by one of the library's, where it could wait for the GIL, for a lock that the caller holds or for the store itself.
+//! The core passes each value to the calling thread, which runs Python's `change`. On a runtime thread, `change` could
+//! block on the GIL, on a lock that the caller holds, or on the store itself.
 
 use kvcore::api::{self, Bytes, CallOptions, Revision, Step};
 use pyo3::exceptions::PyTypeError;
@@ -49,7 +49,7 @@ pub fn value(changed: &Bound<'_, PyAny>) -> PyResult<Option<Bytes>> {
     if changed.is_none() {
         return Ok(None);
     }
-    convert::bytes("what change returns", changed).map(Some)
+    convert::bytes("the result of change", changed).map(Some)
 }
 
 /// An update in the hands of a caller who does not wait.

@@ -1,4 +1,4 @@
-//! Waiting without the GIL, and giving up at Ctrl-C.
+//! Waits for an operation with the GIL released, and stops waiting on Ctrl-C.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ pub fn wait<T: Send + 'static>(
     py: Python<'_>,
     start: impl FnOnce() -> Op<T> + Send,
 ) -> PyResult<T> {
-    let defect = || exception(py, &Error::internal("an operation was not waited for"));
+    let defect = || exception(py, &Error::internal("the wait ended without a result"));
     wait_for(py, None, start)?.ok_or_else(defect)
 }
 

@@ -178,7 +178,7 @@ def test_leaving_takes_its_time_and_says_so(nodes: list[distkv.Node]) -> None:
     *stay, leaver = nodes
 
     def asked() -> bool:
-        with pytest.raises(distkv.TimeoutError, match=f"goes on leaving node=`{leaver.id}`"):
+        with pytest.raises(distkv.TimeoutError, match=f"still leaving node=`{leaver.id}`"):
             leaver.leave(timeout=0.5)
         return leaver.status().leaving
 

@@ -52,7 +52,7 @@ def test_what_the_change_raises_comes_out(kv: distkv.Client, own: bytes) -> None
 
 @pytest.mark.parametrize("bad", [1, ["v"], False])
 def test_a_change_to_something_that_is_no_value(db: distkv.Client, bad: Any) -> None:
-    with pytest.raises(TypeError, match=f"what change returns must be .*not `{type(bad).__name__}`"):
+    with pytest.raises(TypeError, match=f"the result of change must be .*not `{type(bad).__name__}`"):
         db.update("no value", lambda value: bad)
     assert db.get("no value") is None
 

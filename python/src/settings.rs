@@ -1,0 +1,100 @@
+//! Converts the keywords of `Node`, `open` and `connect` using the core's table of settings.
+
+use std::path::PathBuf;
+
+use kvcore::api::{
+    ClientOptions, NodeConfig, Setting, SettingScope, SettingType, SettingValue, Settings,
+};
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+use pyo3::types::PyDict;
+
+use crate::convert;
+use crate::errors::raise;
+
+/// The `**settings` of a call.
+type Keywords<'a, 'py> = Option<&'a Bound<'py, PyDict>>;
+
+/// Keywords that reject `None`. For all others it selects the default.
+const NOT_OPTIONAL: [&str; 5] = ["listen", "join", "bootstrap", "weight", "start_timeout"];
+
+/// The name and help text of each setting in `scope`.
+pub fn table(scope: SettingScope) -> Vec<(&'static str, String)> {
+    Setting::all(scope)
+        .map(|row| (row.name, format!("{}. Default: {}.", row.help, row.default)))
+        .collect()
+}
+
+/// Builds a node's configuration. `function` names the caller in errors.
+///
+/// # Errors
+/// `TypeError` for an unknown keyword or a wrong type, `InvalidArgument` for a value out of range.
+pub fn node_config(
+    py: Python<'_>,
+    function: &str,
+    data_dir: Option<PathBuf>,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<NodeConfig> {
+    let mut settings = parse(py, function, SettingScope::Node, keywords)?;
+    raise(py, settings.set_some("data_dir", data_dir))?;
+    raise(py, settings.node_config())
+}
+
+/// Builds a client's options.
+///
+/// # Errors
+/// As [`node_config`].
+pub fn client_options(
+    py: Python<'_>,
+    timeout: f64,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<ClientOptions> {
+    let mut settings = parse(py, "connect", SettingScope::Client, keywords)?;
+    raise(py, settings.set("timeout", convert::seconds(py, "timeout", timeout)?))?;
+    Ok(settings.client_options())
+}
+
+fn parse(
+    py: Python<'_>,
+    function: &str,
+    scope: SettingScope,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<Settings> {
+    // The directory is a parameter of its own.
+    let rows = || Setting::all(scope).filter(|row| row.name != "data_dir");
+    let mut settings = Settings::new(scope);
+    for (name, given) in keywords.into_iter().flatten() {
+        let name: String = name.extract()?;
+        let Some(setting) = rows().find(|row| row.name == name) else {
+            let known = rows().map(|row| row.name).collect::<Vec<_>>().join(", ");
+            return Err(PyTypeError::new_err(format!(
+                "{function}() got an unexpected keyword argument '{name}'; known settings: {known}"
+            )));
+        };
+        if given.is_none() && !NOT_OPTIONAL.contains(&setting.name) {
+            continue;
+        }
+        let value = extract(setting, &given).map_err(|error| {
+            if error.is_instance_of::<PyTypeError>(py) {
+                return PyTypeError::new_err(format!("argument '{name}': {}", error.value(py)));
+            }
+            error
+        })?;
+        raise(py, settings.set(&name, value))?;
+    }
+    Ok(settings)
+}
+
+fn extract(setting: &Setting, given: &Bound<'_, PyAny>) -> PyResult<SettingValue> {
+    Ok(match setting.value_type() {
+        SettingType::Text => SettingValue::Text(given.extract()?),
+        SettingType::Path => SettingValue::Path(given.extract()?),
+        SettingType::Bool => SettingValue::Bool(given.extract()?),
+        SettingType::Integer | SettingType::Bytes => given.extract::<i64>()?.into(),
+        SettingType::Float => SettingValue::Float(given.extract()?),
+        SettingType::Seconds => {
+            convert::seconds(given.py(), setting.name, given.extract()?)?.into()
+        }
+        SettingType::Addresses => SettingValue::Addresses(given.extract()?),
+    })
+}
