@@ -1,4 +1,4 @@
-//! What is asked of the cluster, and told about it.
+//! Status and cluster administration operations.
 
 use std::sync::Arc;
 

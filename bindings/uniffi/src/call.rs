@@ -1,4 +1,4 @@
-//! One call under way: started, waited for, given up.
+//! Starts, awaits and cancels one operation, and converts panics to errors.
 
 use std::any::Any;
 use std::future::Future;

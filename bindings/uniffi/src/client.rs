@@ -1,4 +1,4 @@
-//! The handle with the verbs.
+//! The client handle and its key-value operations.
 
 use std::ptr;
 use std::sync::Arc;

@@ -1,17 +1,16 @@
-//! `get`, past uniffi.
+//! A fast path for `get` that bypasses uniffi.
 //!
-//! uniffi passes structures, each of which costs a JVM microseconds, and polls a future, which Swift and Kotlin go on
-//! from on another thread, even where the answer is there at once. These functions of C pass numbers and arrays:
+//! uniffi passes structs, which cost microseconds each on the JVM, and polls a future, which Swift and Kotlin resume on
+//! another thread even if the result is ready at once. These C functions pass only numbers and arrays:
 //!
 //! ```text
-//! get = distkv_direct_get(client, key, .., answer)    often the answer is there
-//! distkv_direct_wait(get, callback, context)          if not: called back once, when it is
-//! distkv_direct_answer(get, answer)                   and here it is
-//! distkv_direct_end(get)                              always; gives up what is under way, as distkv_direct_cancel(get)
+//! get = distkv_direct_get(client, key, .., answer)    often completes immediately
+//! distkv_direct_wait(get, callback, context)          otherwise: calls back once, on completion
+//! distkv_direct_answer(get, answer)                   fetches the result
+//! distkv_direct_end(get)                              always required; also cancels, like distkv_direct_cancel(get)
 //! ```
 //!
-//! The packages have written down by hand what these look like (`Direct.kt`, `direct.h`), so they compare [`VERSION`] before
-//! the first call.
+//! `Direct.kt` and `direct.h` declare these functions by hand, so both packages check [`VERSION`] before the first call.
 #![allow(unsafe_code, reason = "the place where pointers of other languages are followed")]
 
 use std::sync::OnceLock;

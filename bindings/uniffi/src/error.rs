@@ -1,4 +1,4 @@
-//! Errors, as values that both languages can hold.
+//! The error types exported to Kotlin and Swift.
 
 use std::fmt;
 

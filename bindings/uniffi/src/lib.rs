@@ -1,16 +1,15 @@
-//! `libdistkv_uniffi`: what Kotlin and Swift call.
+//! `libdistkv_uniffi`: the native library behind the Kotlin and Swift packages.
 //!
-//! uniffi reads this crate and writes, for each language, the functions and types below; people never see
-//! those, but the packages in `kotlin/` and `swift/` that are written by hand over them. Six rules hold for
-//! all that stands here:
+//! uniffi generates low-level bindings from this crate. Users call the hand-written wrappers in `kotlin/` and
+//! `swift/`. Conventions:
 //!
-//! - Handles are those of `kvcore::api`, and nothing is decided here: arguments and answers are converted.
-//! - What is called most goes past uniffi (`direct`).
-//! - A call that takes its time is a future that waits for one `Op` and does no work itself, since it is polled
-//!   on the threads of the other language (`call`).
-//! - Every number is an `i64`, because neither language likes others; what does not fit is refused (`number`).
-//! - Times are in milliseconds.
-//! - Nothing is called `close` or `message`: Kotlin has its own.
+//! - Handles wrap those of `kvcore::api`. This crate only converts arguments and results.
+//! - Single-key reads bypass uniffi for speed (`direct`).
+//! - An asynchronous call only awaits one `Op` and does no work itself, because the host language's threads
+//!   poll it (`call`).
+//! - Every integer is an `i64`, which suits both languages. Arguments out of range are rejected (`number`).
+//! - Typed durations are in milliseconds.
+//! - Nothing is named `close` or `message`, which would clash with Kotlin's own members.
 
 mod administration;
 mod call;
@@ -22,6 +21,7 @@ mod node;
 mod number;
 mod options;
 mod panic;
+mod record;
 mod ring;
 mod scan;
 mod status;

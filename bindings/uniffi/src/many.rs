@@ -1,4 +1,4 @@
-//! Many keys in one call: what is asked of each, and what became of it.
+//! The arguments and per-key results of multi-key operations.
 
 use kvcore::api;
 

@@ -1,4 +1,4 @@
-//! Numbers on their way between the core and languages that have one kind of them.
+//! Conversions between the core's numeric types and the `i64` and `f64` that are exported.
 
 use std::fmt::Display;
 use std::time::Duration;

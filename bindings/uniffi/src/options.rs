@@ -1,6 +1,8 @@
-//! What a caller may say about a node, a client and one call. What is left out is as in the core.
+//! Options for nodes, clients, calls and scans. Unset options have the core's defaults.
 
-use kvcore::api::{self, Founding, NodeConfig, Result, StorageConfig};
+use std::collections::HashMap;
+
+use kvcore::api::{self, Error, Kind, NodeConfig, Result, SettingScope, Settings};
 
 use crate::number::{given, given_if_any, time};
 
@@ -69,6 +71,8 @@ pub struct NodeOptions {
     /// The feature level of a new cluster.
     #[uniffi(default = None)]
     pub feature_level: Option<i64>,
+    /// Any node option by name. Overrides the fields above; new options need no field.
+    pub settings: HashMap<String, String>,
 }
 
 impl NodeOptions {
@@ -77,74 +81,64 @@ impl NodeOptions {
     /// # Errors
     /// `InvalidArgument` for a number that the core's types cannot hold.
     pub(crate) fn config(self) -> Result<NodeConfig> {
-        let default = NodeConfig::default();
-        let storage = StorageConfig::default();
-        let bytes = |name, number, default| {
-            given_if_any(name, number).map(|number| number.unwrap_or(default))
-        };
-        let duration = |name, ms: Option<i64>| ms.map(|ms| time(name, ms)).transpose();
-        Ok(NodeConfig {
-            listen: self.listen,
-            advertise: self.advertise,
-            data_dir: self.data_dir.map(Into::into),
-            join: self.join,
-            bootstrap: self.bootstrap,
-            bootstrap_expect: given_if_any("bootstrap_expect", self.bootstrap_expect)?,
-            feature_level: given_if_any("feature_level", self.feature_level)?,
-            founding: Founding {
-                partitions: given_if_any("partitions", self.partitions)?,
-                replication_factor: given_if_any("replication_factor", self.replication_factor)?,
-                vnodes: given_if_any("vnodes", self.vnodes)?,
-            },
-            zone: self.zone,
-            weight: self.weight,
-            start_timeout: duration("start_timeout", self.start_timeout_ms)?
-                .unwrap_or(default.start_timeout),
-            storage: StorageConfig {
-                memory_limit: bytes("memory_limit", self.memory_limit, storage.memory_limit)?,
-                log_budget: bytes("log_budget", self.log_budget, storage.log_budget)?,
-                disk_reserve: bytes("disk_reserve", self.disk_reserve, storage.disk_reserve)?,
-                snapshot_rate: bytes("snapshot_rate", self.snapshot_rate, storage.snapshot_rate)?,
-                compaction_rate: bytes(
-                    "compaction_rate",
-                    self.compaction_rate,
-                    storage.compaction_rate,
-                )?,
-            },
-            limits: default.limits,
-            timers: api::Timers::new(
-                duration("heartbeat_interval", self.heartbeat_interval_ms)?,
-                duration("election_timeout", self.election_timeout_ms)?,
-            )?,
-        })
+        let mut settings = Settings::new(SettingScope::Node);
+        settings.set("listen", self.listen)?;
+        settings.set_some("advertise", self.advertise)?;
+        settings.set_some("data_dir", self.data_dir)?;
+        settings.set("join", self.join)?;
+        settings.set("bootstrap", self.bootstrap)?;
+        settings.set_some("bootstrap_expect", self.bootstrap_expect)?;
+        settings.set_some("partitions", self.partitions)?;
+        settings.set_some("replication_factor", self.replication_factor)?;
+        settings.set_some("vnodes", self.vnodes)?;
+        settings.set_some("feature_level", self.feature_level)?;
+        settings.set_some("zone", self.zone)?;
+        settings.set("weight", self.weight)?;
+        settings.set_some("memory_limit", self.memory_limit)?;
+        settings.set_some("log_budget", self.log_budget)?;
+        settings.set_some("disk_reserve", self.disk_reserve)?;
+        settings.set_some("snapshot_rate", self.snapshot_rate)?;
+        settings.set_some("compaction_rate", self.compaction_rate)?;
+        for (name, ms) in [
+            ("start_timeout", self.start_timeout_ms),
+            ("heartbeat_interval", self.heartbeat_interval_ms),
+            ("election_timeout", self.election_timeout_ms),
+        ] {
+            settings.set_some(name, ms.map(|ms| time(name, ms)).transpose()?)?;
+        }
+        for (name, value) in self.settings {
+            settings.set(&name, value)?;
+        }
+        settings.node_config()
     }
 }
 
 /// How a client is connected.
 #[derive(Clone, Debug, uniffi::Record)]
 pub struct ClientOptions {
-    /// How long a call may take that does not say so itself. None: 5 s.
-    #[uniffi(default = None)]
-    pub timeout_ms: Option<i64>,
-    /// How long connecting may take in all. None: 5 s.
-    #[uniffi(default = None)]
-    pub connect_timeout_ms: Option<i64>,
+    /// The timeout for connecting, and the default timeout of each call.
+    pub timeout_ms: i64,
+    /// Any other client option by name.
+    pub settings: HashMap<String, String>,
 }
 
 impl ClientOptions {
-    /// The same for the core.
+    /// Converts to the core's options.
     ///
     /// # Errors
-    /// `InvalidArgument` for a negative time.
+    /// `InvalidArgument` for a negative timeout, an unknown name or a malformed value.
     pub(crate) fn options(self) -> Result<api::ClientOptions> {
-        let default = api::ClientOptions::default();
-        let timeout = self.timeout_ms.map(|given| time("timeout", given)).transpose()?;
-        let connect = self.connect_timeout_ms.map(|given| time("connect_timeout", given));
-        Ok(api::ClientOptions {
-            timeout: timeout.unwrap_or(default.timeout),
-            connect_timeout: connect.transpose()?.unwrap_or(default.connect_timeout),
-            limits: default.limits,
-        })
+        // Kotlin and Swift keep their own copy of the timeout, which the map would not update.
+        if self.settings.contains_key("timeout") {
+            let message = "pass timeout as a parameter of connect, not in settings";
+            return Err(Error::new(Kind::InvalidArgument, message));
+        }
+        let mut settings = Settings::new(SettingScope::Client);
+        settings.set("timeout", time("timeout", self.timeout_ms)?)?;
+        for (name, value) in self.settings {
+            settings.set(&name, value)?;
+        }
+        Ok(settings.client_options())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Panics on purpose, for the tests of both packages that they arrive as `Internal`.
+//! Deliberate panics, used to test that both packages report them as `Internal`.
 
 use std::sync::Arc;
 

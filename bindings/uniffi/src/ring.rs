@@ -1,171 +1,108 @@
-//! Who holds what, what is to move, and how eagerly.
+//! Records for replica placement, rebalance plans and tuning.
 
 use kvcore::api;
 
 use crate::number::{given_if_any, part, shown, thousandths, time};
+use crate::record::record;
 
-/// Who holds and leads how much, and what is on its way, as the node that answers sees it.
-#[derive(Clone, Debug, uniffi::Record)]
-pub struct Ring {
-    /// The version of the placement.
-    pub epoch: i64,
-    /// Partitions of the cluster.
-    pub partitions: i64,
-    /// Replicas of each partition that the cluster was founded with.
-    pub replication_factor: i64,
-    /// The members, by their ids.
-    pub nodes: Vec<NodeLoad>,
-    /// The moves under way, by partition.
-    pub moves: Vec<Move>,
-    /// How eagerly replicas move.
-    pub tuning: Tuning,
-}
-
-impl From<api::RingStatus> for Ring {
-    fn from(ring: api::RingStatus) -> Ring {
-        Ring {
-            epoch: shown(ring.epoch),
-            partitions: shown(ring.partitions),
-            replication_factor: shown(ring.replication_factor),
-            nodes: ring.nodes.into_iter().map(NodeLoad::from).collect(),
-            moves: ring.moves.into_iter().map(Move::from).collect(),
-            tuning: ring.tuning.into(),
-        }
+record! {
+    /// Who holds and leads how much, and what is on its way, as the node that answers sees it.
+    pub struct Ring from api::RingStatus {
+        /// The version of the placement.
+        pub epoch: i64,
+        /// Partitions of the cluster.
+        pub partitions: i64,
+        /// Replicas of each partition that the cluster was founded with.
+        pub replication_factor: i64,
+        /// The members, by their ids.
+        pub nodes: Vec<NodeLoad>,
+        /// The moves under way, by partition.
+        pub moves: Vec<Move>,
+        /// How eagerly replicas move.
+        pub tuning: Tuning,
     }
 }
 
-/// One member, and what it holds.
-#[derive(Clone, Debug, uniffi::Record)]
-pub struct NodeLoad {
-    /// Its id.
-    pub id: String,
-    /// What it is dialled at.
-    pub address: String,
-    /// `up`, `leaving`, `down` while the node that answers has no link to it, or `dead` once its replicas are being
-    /// made anew on others.
-    pub state: String,
-    /// Its share against others.
-    pub weight: f64,
-    /// Its failure zone, if it has one.
-    pub zone: Option<String>,
-    /// Replicas placed on it.
-    pub replicas: i64,
-    /// Partitions that it leads just now; for one that cannot be reached, that prefer it.
-    pub leaders: i64,
-    /// About how many bytes of state it holds on disk; 0 if it cannot be reached.
-    pub bytes: i64,
-    /// Replicas that it would hold if all was as it should be with the members there are.
-    pub target: i64,
-}
-
-impl From<api::NodeLoad> for NodeLoad {
-    fn from(load: api::NodeLoad) -> NodeLoad {
-        NodeLoad {
-            id: load.id,
-            address: load.address,
-            state: load.state,
-            weight: load.weight,
-            zone: load.zone,
-            replicas: shown(load.replicas),
-            leaders: shown(load.leaders),
-            bytes: shown(load.bytes),
-            target: shown(load.target),
-        }
+record! {
+    /// One member, and what it holds.
+    pub struct NodeLoad from api::NodeLoad {
+        /// Its id.
+        pub id: String,
+        /// What it is dialled at.
+        pub address: String,
+        /// `up`, `leaving`, `down` while the node that answers has no link to it, or `dead` once its replicas are being
+        /// made anew on others.
+        pub state: String,
+        /// Its share against others.
+        pub weight: f64,
+        /// Its failure zone, if it has one.
+        pub zone: Option<String>,
+        /// Replicas placed on it.
+        pub replicas: i64,
+        /// Partitions that it leads just now; for one that cannot be reached, that prefer it.
+        pub leaders: i64,
+        /// About how many bytes of state it holds on disk; 0 if it cannot be reached.
+        pub bytes: i64,
+        /// Replicas that it would hold if all was as it should be with the members there are.
+        pub target: i64,
     }
 }
 
-/// A replica on its way.
-#[derive(Clone, Debug, uniffi::Record)]
-pub struct Move {
-    /// Of which partition.
-    pub partition: i64,
-    /// The node that gives one up; None if the partition gains one.
-    pub from_node: Option<String>,
-    /// The node that gets one; None if the partition loses one.
-    pub to_node: Option<String>,
-    /// About how many bytes the partition has; 0 if its leader is not known.
-    pub bytes: i64,
-    /// What of that has been sent as a snapshot. It may never be any, where the log is enough.
-    pub sent: i64,
-}
-
-impl From<api::MoveStatus> for Move {
-    fn from(step: api::MoveStatus) -> Move {
-        Move {
-            partition: shown(step.partition),
-            from_node: step.from,
-            to_node: step.to,
-            bytes: shown(step.bytes),
-            sent: shown(step.sent),
-        }
+record! {
+    /// A replica on its way.
+    pub struct Move from api::MoveStatus {
+        /// Of which partition.
+        pub partition: i64,
+        /// The node that gives one up; None if the partition gains one.
+        pub from_node: Option<String> = from,
+        /// The node that gets one; None if the partition loses one.
+        pub to_node: Option<String> = to,
+        /// About how many bytes the partition has; 0 if its leader is not known.
+        pub bytes: i64,
+        /// What of that has been sent as a snapshot. It may never be any, where the log is enough.
+        pub sent: i64,
     }
 }
 
-/// What is to move, and about how long that takes.
-#[derive(Clone, Debug, uniffi::Record)]
-pub struct Plan {
-    /// The version of the placement it is made from.
-    pub epoch: i64,
-    /// The moves, in the order in which they would begin. Those under way are not among them.
-    pub moves: Vec<PlannedMove>,
-    /// What all of them would send.
-    pub bytes: i64,
-    /// About how many seconds that takes at the rate and with as many at once as the cluster is tuned to.
-    pub seconds: f64,
-    /// What each node holds now and would hold then, newcomers included, by their ids.
-    pub nodes: Vec<PlannedLoad>,
-}
-
-impl From<api::Plan> for Plan {
-    fn from(plan: api::Plan) -> Plan {
-        Plan {
-            epoch: shown(plan.epoch),
-            moves: plan.moves.into_iter().map(PlannedMove::from).collect(),
-            bytes: shown(plan.bytes),
-            seconds: plan.seconds,
-            nodes: plan.nodes.into_iter().map(PlannedLoad::from).collect(),
-        }
+record! {
+    /// What is to move, and about how long that takes.
+    pub struct Plan from api::Plan {
+        /// The version of the placement it is made from.
+        pub epoch: i64,
+        /// The moves, in the order in which they would begin. Those under way are not among them.
+        pub moves: Vec<PlannedMove>,
+        /// What all of them would send.
+        pub bytes: i64,
+        /// About how many seconds that takes at the rate and with as many at once as the cluster is tuned to.
+        pub seconds: f64,
+        /// What each node holds now and would hold then, newcomers included, by their ids.
+        pub nodes: Vec<PlannedLoad>,
     }
 }
 
-/// One move to come.
-#[derive(Clone, Debug, uniffi::Record)]
-pub struct PlannedMove {
-    /// Of which partition.
-    pub partition: i64,
-    /// The node that gives a replica up; None if the partition gains one.
-    pub from_node: Option<String>,
-    /// The node that gets one, `new-1` for the first newcomer; None if the partition loses one.
-    pub to_node: Option<String>,
-    /// About how many bytes it would get.
-    pub bytes: i64,
-}
-
-impl From<api::PlannedMove> for PlannedMove {
-    fn from(step: api::PlannedMove) -> PlannedMove {
-        PlannedMove {
-            partition: shown(step.partition),
-            from_node: step.from,
-            to_node: step.to,
-            bytes: shown(step.bytes),
-        }
+record! {
+    /// One move to come.
+    pub struct PlannedMove from api::PlannedMove {
+        /// Of which partition.
+        pub partition: i64,
+        /// The node that gives a replica up; None if the partition gains one.
+        pub from_node: Option<String> = from,
+        /// The node that gets one, `new-1` for the first newcomer; None if the partition loses one.
+        pub to_node: Option<String> = to,
+        /// About how many bytes it would get.
+        pub bytes: i64,
     }
 }
 
-/// What one node holds, and would hold.
-#[derive(Clone, Debug, uniffi::Record)]
-pub struct PlannedLoad {
-    /// The node, `new-1` for the first newcomer.
-    pub id: String,
-    /// Replicas now, those on their way counted as there.
-    pub now: i64,
-    /// Replicas then.
-    pub then: i64,
-}
-
-impl From<api::PlannedLoad> for PlannedLoad {
-    fn from(load: api::PlannedLoad) -> PlannedLoad {
-        PlannedLoad { id: load.id, now: shown(load.now), then: shown(load.then) }
+record! {
+    /// What one node holds, and would hold.
+    pub struct PlannedLoad from api::PlannedLoad {
+        /// The node, `new-1` for the first newcomer.
+        pub id: String,
+        /// Replicas now, those on their way counted as there.
+        pub now: i64,
+        /// Replicas then.
+        pub then: i64,
     }
 }
 

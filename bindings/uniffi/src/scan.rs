@@ -1,4 +1,4 @@
-//! A scan under way.
+//! The handle of a scan in progress.
 
 use std::sync::Arc;
 

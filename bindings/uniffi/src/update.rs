@@ -1,4 +1,4 @@
-//! An update under way.
+//! The handle of a read-modify-write in progress.
 
 use std::sync::Arc;
 

@@ -25,11 +25,11 @@ public final class Client: Sendable {
     /// - Parameters:
     ///   - endpoints: `HOST:PORT` of members, separated by commas.
     ///   - timeout: how long connecting may take, and each call that does not say so itself.
+    ///   - settings: any other client option by name, with its value as text.
     public static func connect(
-        _ endpoints: String, timeout: Duration = .seconds(5)
+        _ endpoints: String, timeout: Duration = .seconds(5), settings: [String: String] = [:]
     ) async throws -> Client {
-        let milliseconds = timeout.milliseconds
-        let options = ClientOptions(timeoutMs: milliseconds, connectTimeoutMs: milliseconds)
+        let options = ClientOptions(timeoutMs: timeout.milliseconds, settings: settings)
         let handle = try await call { cancel in
             try await ClientHandle.connect(endpoints: endpoints, options: options, cancel: cancel)
         }

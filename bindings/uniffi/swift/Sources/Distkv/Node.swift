@@ -48,6 +48,8 @@ public final class Node: Sendable {
     ///   - bootstrapExpect: create a cluster once this many nodes are up, every address to join answers, and none
     ///     belongs to a cluster. Give all nodes the same value and addresses.
     ///   - featureLevel: the feature level of a new cluster; a lower one lets older versions join.
+    ///   - settings: any node option by its name in the config file, as in `["memory_limit": "64MiB"]`. Durations are
+    ///     in seconds. Overrides the other parameters.
     public static func start(
         dataDir: String? = nil,
         listen: String = "127.0.0.1:0",
@@ -68,7 +70,8 @@ public final class Node: Sendable {
         heartbeatInterval: Duration? = nil,
         electionTimeout: Duration? = nil,
         bootstrapExpect: Int? = nil,
-        featureLevel: Int? = nil
+        featureLevel: Int? = nil,
+        settings: [String: String] = [:]
     ) async throws -> Node {
         let options = NodeOptions(
             dataDir: dataDir, listen: listen, join: join, advertise: advertise, bootstrap: bootstrap,
@@ -78,7 +81,7 @@ public final class Node: Sendable {
             diskReserve: diskReserve.map(Int64.init), snapshotRate: snapshotRate.map(Int64.init),
             compactionRate: compactionRate.map(Int64.init), heartbeatIntervalMs: heartbeatInterval?.milliseconds,
             electionTimeoutMs: electionTimeout?.milliseconds, bootstrapExpect: bootstrapExpect.map(Int64.init),
-            featureLevel: featureLevel.map(Int64.init))
+            featureLevel: featureLevel.map(Int64.init), settings: settings)
         return Node(try await call { try await NodeHandle.start(options: options, cancel: $0) })
     }
 

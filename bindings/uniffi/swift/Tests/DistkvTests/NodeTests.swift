@@ -2,6 +2,19 @@ import Distkv
 import XCTest
 
 final class NodeTests: XCTestCase {
+    func testOptionsAreSetByName() async throws {
+        let node = try await Node.start(partitions: 4, settings: ["partitions": "2"])
+        let status = try await node.status()
+        XCTAssertEqual(status.partitions, 2)
+        do {
+            _ = try await Client.connect(node.address, settings: ["zone": "east"])
+            XCTFail("zone is not a client option")
+        } catch let error as DistkvError {
+            XCTAssertEqual(error.kind, .invalidArgument)
+        }
+        try await node.close()
+    }
+
     func testADirectoryKeepsWhatWasPut() async throws {
         let directory = FileManager.default.temporaryDirectory.appendingPathComponent("distkv-\(UUID().uuidString)")
         defer { try? FileManager.default.removeItem(at: directory) }

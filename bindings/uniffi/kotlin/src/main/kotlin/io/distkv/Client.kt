@@ -369,12 +369,20 @@ public class Client internal constructor(
          *
          * @param endpoints `HOST:PORT` of members, separated by commas.
          * @param timeout how long connecting may take, and each call that does not say so itself.
+         * @param settings any other client option by name, with its value as text.
          */
-        public suspend fun connect(endpoints: String, timeout: Duration = TIMEOUT): Client {
-            val milliseconds = timeout.milliseconds()
-            val handle = awaited { ClientHandle.connect(endpoints, ClientOptions(milliseconds, milliseconds)) }
-            return Client(handle, timeout)
+        public suspend fun connect(
+            endpoints: String,
+            timeout: Duration = TIMEOUT,
+            settings: Map<String, String> = emptyMap(),
+        ): Client {
+            val options = ClientOptions(timeout.milliseconds(), settings)
+            return Client(awaited { ClientHandle.connect(endpoints, options) }, timeout)
         }
+
+        @Deprecated("Kept for programs compiled without the settings parameter", level = DeprecationLevel.HIDDEN)
+        public suspend fun connect(endpoints: String, timeout: Duration = TIMEOUT): Client =
+            connect(endpoints, timeout, emptyMap())
 
         /** Opens a store in a directory: a node of its own in this process, and a client over it. */
         public suspend fun open(dataDir: String): Client =

@@ -75,6 +75,8 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
          * above the round trip between nodes. `null`: a quarter of [electionTimeout].
          * @param electionTimeout how long followers wait for a silent leader before they may elect another, 100 ms to
          * 10 s. `null`: 1 s.
+         * @param settings any node option by its name in the config file, as in `"memory_limit" to "64MiB"`. Durations
+         * are in seconds. Overrides the other parameters.
          */
         public suspend fun start(
             dataDir: String? = null,
@@ -97,6 +99,7 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
             electionTimeout: Duration? = null,
             bootstrapExpect: Int? = null,
             featureLevel: Int? = null,
+            settings: Map<String, String> = emptyMap(),
         ): Node {
             val options = NodeOptions(
                 dataDir = dataDir,
@@ -119,6 +122,7 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 electionTimeoutMs = electionTimeout?.milliseconds(),
                 bootstrapExpect = bootstrapExpect?.toLong(),
                 featureLevel = featureLevel?.toLong(),
+                settings = settings,
             )
             return Node(awaited { NodeHandle.start(options) }).also(Running::add)
         }

@@ -25,6 +25,17 @@ import kotlin.time.Duration.Companion.seconds
 /** Nodes in this process, alone and together. */
 class NodeTest {
     @Test
+    fun `options are set by name`() = runBlocking {
+        Node.start(partitions = 4, settings = mapOf("partitions" to "2")).use { node ->
+            assertEquals(2L, node.status().partitions)
+            val error = assertThrows<DistkvException.InvalidArgument> {
+                Client.connect(node.address, settings = mapOf("zone" to "east"))
+            }
+            assertTrue("setting=`zone`" in error.toString())
+        }
+    }
+
+    @Test
     fun `what a node has on disk is there again`(@TempDir dir: Path) = runBlocking {
         val data = dir.resolve("data").toString()
         Client.open(data).use { it.put("kept", "yes") }
