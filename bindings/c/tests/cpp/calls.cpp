@@ -235,6 +235,15 @@ static void lifetimes()
     node = distkv::node::open(options).value();
     CHECK(value == "value" && first->first == "key" && first->second == "value");
 
+    distkv::node_options named;
+    named.settings = {{"partitions", "2"}, {"zone", "east"}};
+    distkv::node zoned = distkv::node::open(named).value();
+    const std::string zoned_address = zoned.address().value();
+    distkv::client remote = distkv::client::connect(zoned_address, {}, {{"timeout", "60"}}).value();
+    CHECK(remote.members_json().value().find("east") != std::string::npos);
+    CHECK(distkv::client::connect_async(zoned_address, {}, {{"timeuot", "60"}}).get().error().code() ==
+          distkv::errc::invalid_argument);
+
     options.partitions = 3;
     CHECK(thrown([&] { distkv::node::open(options).value(); }).code() == distkv::errc::invalid_argument);
     CHECK(distkv::client::connect("nowhere").error().code() == distkv::errc::invalid_argument);

@@ -91,7 +91,10 @@ fn classify_open(text: &str) -> (Kind, &'static str) {
     if text.contains("lock hold by current process") {
         (Kind::InvalidArgument, "data directory is already open in this process")
     } else if text.contains("While lock file") {
-        (Kind::InvalidArgument, "data directory is in use by another process")
+        (
+            Kind::InvalidArgument,
+            "data directory is in use by another process or already open in this one",
+        )
     } else {
         (classify(text), "data directory cannot be opened")
     }

@@ -123,7 +123,7 @@ impl Arrival {
         let damaged = eventually(PATIENCE, "replicas to work, or to be damaged", || {
             // It may have been replaced by now.
             let said = fs::read_to_string(self.stage.path().join("taker.log")).unwrap();
-            if said.contains("replica is damaged") {
+            if said.contains("replica is corrupt") {
                 return Ok(true);
             }
             let status = self.taker.status()?;

@@ -65,7 +65,10 @@ fn endpoints_of_two_clusters_are_refused_and_the_mismatch_is_logged() {
         .assert_refused("WrongCluster", &["different clusters"]);
     for seat in &cluster.seats {
         eventually(Duration::from_secs(30), "a warning", || {
-            seat.stderr().contains("the cluster is another one").then_some(()).ok_or(seat.stderr())
+            seat.stderr()
+                .contains("the peer belongs to another cluster")
+                .then_some(())
+                .ok_or(seat.stderr())
         });
     }
 }

@@ -151,7 +151,7 @@ fn a_dump_that_was_broken_off_goes_on_where_it_was() {
     distkv(&[&resume[..], &["--prefix=other"]].concat())
         .assert_refused("InvalidArgument", &["another prefix", path(&part)]);
     distkv(&["dump", path(&file), "--resume", &at])
-        .assert_refused("InvalidArgument", &["makes no sense", path(&part)]);
+        .assert_refused("InvalidArgument", &["last line is invalid", path(&part)]);
     assert_eq!(fs::read_to_string(&part).unwrap(), before, "it is as it was");
     let ran = distkv(&[&resume[..], &["--prefix=key-0"]].concat()).ok();
     assert_eq!(ran, format!("dumped {}, after {lines} before\n", LINES - lines));
