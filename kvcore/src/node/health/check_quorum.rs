@@ -54,12 +54,11 @@ mod tests {
         config.founding.partitions = Some(1);
         let first = Node::start(config.clone(), seam()).await.unwrap();
         config.join = vec![first.address().into()];
-        let follower = Node::start(config.clone(), seam()).await.unwrap();
         let stopped = Node::start(config, seam()).await.unwrap();
         let (group, target) =
             (first.core.metadata.group(), stopped.core.metadata.group().tag().replica);
         stopped.stop().await.unwrap();
-        let group = if group.leads() { group } else { follower.core.metadata.group() };
+        // No other node can start an election, so the leader must end the transfer itself.
         let term = group.leads_in().unwrap();
         group.hand_over(target).await.unwrap();
         let expired = async {
@@ -69,7 +68,6 @@ mod tests {
         };
         tokio::time::timeout(Duration::from_secs(60), expired).await.unwrap();
         drop(group);
-        follower.stop().await.unwrap();
         first.stop().await.unwrap();
     }
 }
