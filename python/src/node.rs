@@ -1,6 +1,5 @@
 //! `distkv.Node`: one running member of a cluster, in this process.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,7 +68,7 @@ impl Node {
     #[pyo3(signature = (data_dir=None, **settings))]
     fn start(
         py: Python<'_>,
-        data_dir: Option<PathBuf>,
+        data_dir: Option<crate::settings::DataDir>,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Node> {
         guard(py, || {

@@ -1,7 +1,5 @@
 //! `distkv.connect` and `distkv.open`, and the asyncio variants of these and of the node's methods.
 
-use std::path::PathBuf;
-
 use kvcore::api;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
@@ -50,7 +48,7 @@ pub fn connect(
 #[pyo3(signature = (path, **settings))]
 pub fn open(
     py: Python<'_>,
-    path: PathBuf,
+    path: crate::settings::DataDir,
     settings: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<Client> {
     guard(py, || {
@@ -100,7 +98,7 @@ impl Awaited {
     fn open<'py>(
         &self,
         py: Python<'py>,
-        path: PathBuf,
+        path: crate::settings::DataDir,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -114,7 +112,7 @@ impl Awaited {
     fn node<'py>(
         &self,
         py: Python<'py>,
-        data_dir: Option<PathBuf>,
+        data_dir: Option<crate::settings::DataDir>,
         settings: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {

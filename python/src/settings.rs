@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
 use crate::convert;
-use crate::errors::raise;
+use crate::errors::{guard, raise};
 
 /// The `**settings` of a call.
 type Keywords<'a, 'py> = Option<&'a Bound<'py, PyDict>>;
@@ -32,11 +32,11 @@ pub fn table(scope: SettingScope) -> Vec<(&'static str, String)> {
 pub fn node_config(
     py: Python<'_>,
     function: &str,
-    data_dir: Option<PathBuf>,
+    data_dir: Option<DataDir>,
     keywords: Keywords<'_, '_>,
 ) -> PyResult<NodeConfig> {
     let mut settings = parse(py, function, SettingScope::Node, keywords)?;
-    raise(py, settings.set_some("data_dir", data_dir))?;
+    raise(py, settings.set_some("data_dir", data_dir.map(|dir| dir.0)))?;
     raise(py, settings.node_config())
 }
 
@@ -97,4 +97,15 @@ fn extract(setting: &Setting, given: &Bound<'_, PyAny>) -> PyResult<SettingValue
         }
         SettingType::Addresses => SettingValue::Addresses(given.extract()?),
     })
+}
+
+/// A directory argument. Converting it runs `__fspath__`, before the guard of the function that receives it.
+pub struct DataDir(PathBuf);
+
+impl FromPyObject<'_, '_> for DataDir {
+    type Error = PyErr;
+
+    fn extract(given: Borrowed<'_, '_, PyAny>) -> PyResult<DataDir> {
+        guard(given.py(), || given.extract().map(DataDir))
+    }
 }
