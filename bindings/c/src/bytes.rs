@@ -238,7 +238,7 @@ mod tests {
         assert_eq!(KEYS.copy([four, four].as_ptr(), 2).unwrap(), ["four", "four"]);
         let error = KEYS.copy([four, four, one].as_ptr(), 3).unwrap_err();
         assert_eq!(error.kind(), Kind::TooLarge);
-        assert_eq!(error.message(), "keys are too large together limit=`8`");
+        assert_eq!(error.message(), "keys are too large in total limit=`8`");
         let error = KEYS.copy([one, distkv_slice::lent(b"fives")].as_ptr(), 2).unwrap_err();
         assert_eq!(error.kind(), Kind::TooLarge);
         assert_eq!(error.message(), "key is too large bytes=`5` limit=`4` index=`1`");

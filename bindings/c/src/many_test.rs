@@ -279,7 +279,7 @@ fn sizes_out_of_all_proportion_are_told_and_not_followed() {
         refused(|answers| {
             distkv_client_put_many(client, keys.as_ptr(), values.as_ptr(), 3, options, answers)
         }),
-        (DISTKV_TOO_LARGE, "values are too large together limit=`16777216`".to_owned())
+        (DISTKV_TOO_LARGE, "values are too large in total limit=`16777216`".to_owned())
     );
 
     let batch = distkv_batch_new();

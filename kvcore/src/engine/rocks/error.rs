@@ -193,7 +193,7 @@ mod tests {
         let (kind, message) =
             classify_open("IO error: While lock file: /d/LOCK: Resource temporarily unavailable");
         assert_eq!(kind, Kind::InvalidArgument);
-        assert!(message.ends_with("in use by another process"));
+        assert!(message.ends_with("in use by another process or already open in this one"));
         assert_eq!(classify_open("Corruption: bad").0, Kind::Corruption);
     }
 }

@@ -125,7 +125,16 @@ fn take(lock: &File, path: &Path) -> Result<()> {
     lock.try_lock().map_err(|error| {
         match error {
             TryLockError::WouldBlock => {
-                Error::new(Kind::InvalidArgument, "the data directory is in use by another process or already open in this one; close the node that uses it or choose another directory")
+                let cause = if is_open_twice(path) {
+                    "already open in this process"
+                } else {
+                    "in use by another process"
+                };
+                let remedy = "close the node that uses it or choose another directory";
+                Error::new(
+                    Kind::InvalidArgument,
+                    format!("the data directory is {cause}; {remedy}"),
+                )
             }
             TryLockError::Error(error) => {
                 Error::new(Kind::InvalidArgument, "the data directory cannot be used")
@@ -134,6 +143,13 @@ fn take(lock: &File, path: &Path) -> Result<()> {
         }
         .with("data_dir", path.display())
     })
+}
+
+/// Whether this process has a second descriptor for the directory's lock file.
+fn is_open_twice(dir: &Path) -> bool {
+    let Ok(lock) = dir.join(LOCK).canonicalize() else { return false };
+    let descriptors = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    descriptors.filter(|entry| entry.path().read_link().is_ok_and(|file| file == lock)).count() > 1
 }
 
 /// Refuses a directory in which a foreign file has a name that distkv needs. Changes nothing.

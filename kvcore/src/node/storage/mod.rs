@@ -454,7 +454,7 @@ mod tests {
         let held = Directory::lock(dir.path()).unwrap();
         let error = Directory::lock(dir.path()).err().unwrap();
         assert_eq!(error.kind(), Kind::InvalidArgument);
-        assert!(error.message().contains("in use by another process or already open in this one"));
+        assert!(error.message().contains("already open in this process"));
         drop(held);
         assert!(Directory::lock(dir.path()).is_ok());
     }
