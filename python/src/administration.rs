@@ -35,7 +35,7 @@ impl Client {
         })
     }
 
-    /// Who holds and leads how much, and the moves under way, as the node that answers sees it.
+    /// Replicas and leaders per node, and the moves in progress, as the contacted node sees them.
     ///
     ///     >>> ring = db.ring()
     ///     >>> [load.replicas for load in ring.nodes], ring.moves

@@ -18,7 +18,7 @@ use crate::scan::Scan;
 use crate::update::{self, Update};
 use crate::wait::wait;
 
-/// A handle with the verbs; `connect`, `open` and `Node.client` make them. Any thread may use it, any
+/// A key-value client; `connect`, `open` and `Node.client` make them. Any thread may use it, any
 /// number at once.
 ///
 /// Keys have 1 byte to 16 KiB, values up to 8 MiB; both are bytes, bytearray, memoryview, or str, which
@@ -378,7 +378,7 @@ impl Client {
         })
     }
 
-    /// Closes the client; calls under way and later ones raise ClosedError or CancelledError. Closing
+    /// Closes the client; calls in flight and later ones raise ClosedError or CancelledError. Closing
     /// twice is no error.
     fn close(&self, py: Python<'_>) -> PyResult<()> {
         guard(py, || self.handle.close(py))

@@ -27,7 +27,7 @@ impl Resource for api::Node {
 /// clients made from it are gone, or until the interpreter ends.
 ///
 /// Starting one ends when it is a member of a cluster and can serve. Given addresses to `join` it joins
-/// their cluster; given none it founds one in an empty directory, or goes on in the directory's.
+/// their cluster; given none it bootstraps one, or resumes the one in its data directory.
 ///
 ///     >>> with distkv.Node("n1") as first, distkv.Node("n2", join=[first.address]) as second:
 ///     ...     revision = first.client().put("greeting", "hello")
@@ -144,7 +144,7 @@ impl Node {
         })
     }
 
-    /// Stops the node: calls under way end, everything acknowledged is on disk, its threads are gone.
+    /// Stops the node: calls in flight end, everything acknowledged is on disk, its threads are gone.
     /// Blocks until then. Later calls raise ClosedError; closing twice is no error.
     fn close(&self, py: Python<'_>) -> PyResult<()> {
         guard(py, || self.handle.close(py))

@@ -6,7 +6,7 @@
 //! [`Table`] (`table`) is the current placement at one epoch. The metadata group owns it; this
 //! layer does not change it.
 //!
-//! [`target`] computes the desired placement from the current one and the members:
+//! `target` computes the desired placement from the current one and the members:
 //!
 //! 1. A replica whose node is still a member stays, to avoid moving data (`replicas`).
 //! 2. A missing replica goes to the first node with spare capacity, in the partition's order on the
@@ -24,7 +24,7 @@
 //!
 //! The target is a fixed point: once it is reached, recomputing it changes nothing.
 //!
-//! [`plan`] lists the steps to the target. Each adds, removes or replaces one replica.
+//! `plan` lists the steps to the target. Each adds, removes or replaces one replica.
 //! Under-replicated partitions come first.
 
 mod leaders;

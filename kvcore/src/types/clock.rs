@@ -4,9 +4,9 @@
 //! supply its own. So does the monotonic clock that counts during suspend, which log time,
 //! sessions, the connection pool and the suspend check of lease reads use.
 //!
-//! Other clocks are read directly. Timeouts, Raft timers and leases use Tokio's clock, which a
-//! simulation can pause and advance. Blocking code in `wal`, `engine`, `node::storage` and `api`
-//! uses `std::time::Instant`, which it cannot.
+//! Other clocks are read directly. Timeouts, Raft timers and leases use Tokio's clock. Blocking
+//! code in `wal`, `engine`, `node::storage` and `api` uses `std::time::Instant`. `tests/sim`
+//! controls all of them by intercepting libc.
 
 use std::fmt::Debug;
 use std::sync::Arc;

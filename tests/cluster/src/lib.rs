@@ -6,7 +6,7 @@
 //! public API. [`Cluster::wait_even`] waits until replicas and leaders are balanced.
 //!
 //! Workloads: a [`Load`] writes from several threads and records acknowledged writes, which must survive, in a
-//! [`Ledger`]. A [`Mix`] runs and verifies inserts, overwrites, deletes and reads. [`workloads::overload`] and
+//! [`Ledger`]. A [`Mix`] runs and verifies inserts, overwrites, deletes and reads. [`storm`] and
 //! [`Scanners`] overload a node with writes and scans.
 //!
 //! Faults: [`Power`] (power loss, disk errors), [`Volume`] (full disk), [`Network`] (network partitions),

@@ -1,7 +1,7 @@
 //! Administrative requests: status, rebalance plans, tuning, leadership transfer, and leaving or
 //! removing members.
 //!
-//! A leave or removal is refused if it would leave a group without a reachable quorum.
+//! A leave or unforced removal is refused if it would leave a group without a reachable quorum.
 //!
 //! - `status` and `ring_status` define the reports.
 //! - `availability` finds under-replicated and unavailable partitions.

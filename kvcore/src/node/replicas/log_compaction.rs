@@ -1,4 +1,5 @@
 //! Log compaction: keeps the Raft logs of all replicas within the node's budget.
+//! Here "budget" is the half of `log_budget` that is for entries (`StorageConfig::log_entries`).
 //!
 //! An entry may be purged only once the replica's state on disk includes it. The engine normally
 //! flushes by itself; a flush is forced by the time unflushed entries reach half of the budget,

@@ -1,4 +1,4 @@
-//! Rate limiter for outgoing snapshots.
+//! Rate limiter for outgoing snapshots and log catch-up.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
