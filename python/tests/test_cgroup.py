@@ -19,6 +19,7 @@ def test_a_node_in_memory_takes_a_quarter_of_the_limit(limit, fits):
     private = ["unshare", "--mount", "--map-root-user", "sh", "-c", script, "sh"]
     if subprocess.run([*private, "grep", "-q", "^0::", "/proc/self/cgroup"], check=False, timeout=60).returncode:
         pytest.skip("needs mount namespaces and cgroup v2")
-    ran = subprocess.run([*private, sys.executable, "-c", FILL], capture_output=True, text=True, check=False, timeout=120)
+    command = [*private, sys.executable, "-c", FILL]
+    ran = subprocess.run(command, capture_output=True, text=True, check=False, timeout=90)
     assert (ran.returncode == 0) == fits, ran.stderr
     assert fits or f"limit=`{16 << 20}`" in ran.stderr
