@@ -73,7 +73,7 @@ impl Node {
     ) -> PyResult<Node> {
         guard(py, || {
             let config = node_config(py, "Node", data_dir, settings)?;
-            Ok(Node::new(wait(py, || api::Node::start(config))?))
+            Ok(Node::new(wait(py, || api::Node::start_with(config))?))
         })
     }
 

@@ -53,7 +53,7 @@ pub fn open(
 ) -> PyResult<Client> {
     guard(py, || {
         let config = node_config(py, "open", Some(path), settings)?;
-        let node = wait(py, || api::Node::start(config))?;
+        let node = wait(py, || api::Node::start_with(config))?;
         own(py, node)
     })
 }
@@ -103,7 +103,7 @@ impl Awaited {
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let config = node_config(py, "open", Some(path), settings)?;
-            let start = || api::Node::start(config);
+            let start = || api::Node::start_with(config);
             self.0.begin(py, start, |py, node| own(py, node)?.into_py_any(py))
         })
     }
@@ -119,7 +119,7 @@ impl Awaited {
             let config = node_config(py, "Node", data_dir, settings)?;
             self.0.begin(
                 py,
-                || api::Node::start(config),
+                || api::Node::start_with(config),
                 |py, node| Node::new(node).into_py_any(py),
             )
         })

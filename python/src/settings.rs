@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use kvcore::api::{
-    ClientOptions, NodeConfig, Setting, SettingScope, SettingType, SettingValue, Settings,
+    ClientOptions, NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings,
 };
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -34,7 +34,7 @@ pub fn node_config(
     function: &str,
     data_dir: Option<DataDir>,
     keywords: Keywords<'_, '_>,
-) -> PyResult<NodeConfig> {
+) -> PyResult<NodeOptions> {
     let mut settings = parse(py, function, SettingScope::Node, keywords)?;
     raise(py, settings.set_some("data_dir", data_dir.map(|dir| dir.0)))?;
     raise(py, settings.node_config())

@@ -78,7 +78,7 @@ pub extern "C" fn distkv_node_open_async_v(
 
 fn open(api_version: u32, options: *const distkv_options) -> Result<Op<Node>> {
     version::check(api_version)?;
-    Ok(Node::start(distkv_options::for_node(options)?))
+    Ok(Node::start_with(distkv_options::for_node(options)?))
 }
 
 /// The node's id: 16 hexadecimal digits, NUL-terminated.

@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, ClientOptions, Error, Kind, NodeConfig, Result, Retune, ScanOptions, Setting,
+    CallOptions, ClientOptions, Error, Kind, NodeOptions, Result, Retune, ScanOptions, Setting,
     SettingScope, SettingType, Settings,
 };
 
@@ -26,9 +26,9 @@ pub struct distkv_options {
 
 impl distkv_options {
     /// What a node is started with.
-    pub(crate) fn for_node(options: *const distkv_options) -> Result<NodeConfig> {
+    pub(crate) fn for_node(options: *const distkv_options) -> Result<NodeOptions> {
         handles::look_if_any(options, |options| {
-            let Some(options) = options else { return Ok(NodeConfig::default()) };
+            let Some(options) = options else { return Ok(NodeOptions::default()) };
             options.settings.node_config()
         })
     }

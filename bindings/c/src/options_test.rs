@@ -85,8 +85,8 @@ fn every_setting_arrives() {
 #[test]
 fn no_options_are_the_defaults() {
     let config = distkv_options::for_node(ptr::null()).unwrap();
-    assert_eq!(config.listen, NodeConfig::default().listen);
-    assert_eq!(config.start_timeout, NodeConfig::default().start_timeout);
+    assert_eq!(config.listen, NodeOptions::default().listen);
+    assert_eq!(config.start_timeout, NodeOptions::default().start_timeout);
     assert_eq!(distkv_options::for_client(ptr::null()).timeout, ClientOptions::default().timeout);
     assert_eq!(distkv_options::for_call(ptr::null()).timeout, None);
     assert_eq!(distkv_options::for_scan(ptr::null()).timeout, None);
@@ -115,7 +115,7 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
         assert_eq!(code(error), DISTKV_INVALID_ARGUMENT);
     }
     let config = distkv_options::for_node(options).unwrap();
-    assert_eq!(format!("{config:?}"), format!("{:?}", NodeConfig::default()));
+    assert_eq!(format!("{config:?}"), format!("{:?}", NodeOptions::default()));
     assert_eq!(distkv_options::for_tuning(options), Retune::default());
     distkv_options_free(options);
     distkv_options_free(ptr::null_mut());

@@ -23,7 +23,7 @@ impl NodeHandle {
         options: NodeOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<NodeHandle, CallError> {
-        let node = call(cancel, || options.config().map(Node::start)).await?;
+        let node = call(cancel, || options.config().map(Node::start_with)).await?;
         Ok(NodeHandle(node))
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use kvcore::api::{self, Error, Kind, NodeConfig, Result, SettingScope, Settings};
+use kvcore::api::{self, Error, Kind, Result, SettingScope, Settings};
 
 use crate::number::{given, given_if_any, time};
 
@@ -80,7 +80,7 @@ impl NodeOptions {
     ///
     /// # Errors
     /// `InvalidArgument` for a number that the core's types cannot hold.
-    pub(crate) fn config(self) -> Result<NodeConfig> {
+    pub(crate) fn config(self) -> Result<api::NodeOptions> {
         let mut settings = Settings::new(SettingScope::Node);
         settings.set("listen", self.listen)?;
         settings.set_some("advertise", self.advertise)?;

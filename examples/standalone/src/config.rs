@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::builder::{BoolValueParser, PathBufValueParser, TypedValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use kvcore::api::{
-    self, Error, Kind, NodeConfig, Result, Setting, SettingScope, SettingType, SettingValue,
+    self, Error, Kind, NodeOptions, Result, Setting, SettingScope, SettingType, SettingValue,
 };
 use toml::{Spanned, Value};
 
@@ -87,7 +87,7 @@ impl Settings {
     /// # Errors
     /// `InvalidArgument` if both `in_memory` and `data_dir` are set, or timers are out of range. The library
     /// validates the rest when the node starts.
-    pub fn node_config(self) -> Result<NodeConfig> {
+    pub fn node_config(self) -> Result<NodeOptions> {
         let in_memory = self.in_memory == Some(true);
         if in_memory && let Some(SettingValue::Path(dir)) = self.values.get(DATA_DIR) {
             let message = "in_memory and data_dir are mutually exclusive; set only one";

@@ -117,7 +117,7 @@ fn what_nobody_says_has_the_default() {
     assert_eq!(config.listen, "127.0.0.1:7400");
     assert_eq!(config.data_dir, Some("./distkv-data".into()));
     assert_eq!(config.founding, Founding::default());
-    assert_eq!(config.start_timeout, NodeConfig::default().start_timeout);
+    assert_eq!(config.start_timeout, NodeOptions::default().start_timeout);
     config.validate().unwrap();
 }
 

@@ -44,7 +44,9 @@ pub use crate::node::{
     MemberLevel, MemberStatus, MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove,
     RingStatus, Status, UpgradeStatus,
 };
-pub use crate::types::config::{Founding, NodeConfig, Retune, StorageConfig, Timers, Tuning};
+pub use crate::types::config::{
+    Founding, NodeConfig, NodeOptions, Retune, StorageConfig, Timers, Tuning,
+};
 pub use crate::types::limits;
 pub use crate::types::{
     Change, ClusterId, Consistency, Error, Kind, Limits, NodeId, PartitionId, Result, Revision,

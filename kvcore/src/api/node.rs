@@ -15,7 +15,7 @@ use super::runtime::Runtime;
 use super::system;
 use crate::node::{self, Departure, Status};
 use crate::rpc::Peer;
-use crate::types::config::NodeConfig;
+use crate::types::config::{NodeConfig, NodeOptions};
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
 
 /// The longest a start takes, whatever its caller asks for.
@@ -72,7 +72,15 @@ impl Node {
     /// from the cluster's), `WrongCluster` (the directory belongs to another cluster than the members to join),
     /// `Unavailable` (no member to join responded in time), `Forked` (a node on disk in a child of a process
     /// that had one), `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
-    pub fn start(mut config: NodeConfig) -> Op<Node> {
+    pub fn start(config: NodeConfig) -> Op<Node> {
+        Node::start_with(config.into())
+    }
+
+    /// Starts a node with options that [`NodeConfig`] lacks.
+    ///
+    /// # Errors
+    /// As [`start`](Node::start).
+    pub fn start_with(mut config: NodeOptions) -> Op<Node> {
         config.start_timeout = config.start_timeout.min(LONGEST_START);
         if let Err(error) = config.validate() {
             return Op::ready(Err(error));

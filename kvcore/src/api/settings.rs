@@ -11,7 +11,7 @@ use bytesize::ByteSize;
 
 use super::options::ClientOptions;
 use super::settings_table::TABLE;
-use crate::types::config::{NodeConfig, Timers};
+use crate::types::config::{NodeOptions, Timers};
 use crate::types::{Error, Kind, Result};
 
 /// What a setting applies to.
@@ -197,11 +197,11 @@ impl Setting {
     }
 }
 
-/// Builds a [`NodeConfig`] or [`ClientOptions`] from the named settings in [`Setting::all`].
+/// Builds a [`NodeOptions`] or [`ClientOptions`] from the named settings in [`Setting::all`].
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     scope: SettingScope,
-    pub(super) node: NodeConfig,
+    pub(super) node: NodeOptions,
     pub(super) client: ClientOptions,
     pub(super) heartbeat_interval: Option<Duration>,
     pub(super) election_timeout: Option<Duration>,
@@ -259,9 +259,10 @@ impl Settings {
     ///
     /// # Errors
     /// `InvalidArgument` for timers out of range. Other ranges are validated when the node starts.
-    pub fn node_config(&self) -> Result<NodeConfig> {
-        let timers = Timers::new(self.heartbeat_interval, self.election_timeout)?;
-        Ok(NodeConfig { timers, ..self.node.clone() })
+    pub fn node_config(&self) -> Result<NodeOptions> {
+        let mut options = self.node.clone();
+        options.timers = Timers::new(self.heartbeat_interval, self.election_timeout)?;
+        Ok(options)
     }
 
     /// The options for a client.

@@ -16,7 +16,7 @@ use crate::metadata::{Change, Decision, Metadata, State};
 use crate::raft::Group;
 use crate::rpc::Pool;
 use crate::rpc::message::{self, reply, request};
-use crate::types::config::NodeConfig;
+use crate::types::config::NodeOptions;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result};
 
 /// Why a node serves no longer although nobody has closed it.
@@ -72,7 +72,7 @@ pub(super) struct Core {
     pub(super) node: NodeId,
     pub(super) cluster: ClusterId,
     pub(super) address: String,
-    pub(super) config: NodeConfig,
+    pub(super) config: NodeOptions,
     pub(super) pool: Pool,
     pub(super) storage: Arc<Storage>,
     pub(super) space: Space,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kvcore::api::{
     self, CallOptions, Changed, Client, ClientOptions, Consistency, Entry, Founding, Newcomer,
-    Node, NodeConfig, PartitionId, Prefer, Retune, ScanOptions, StorageConfig,
+    Node, NodeConfig, NodeOptions, PartitionId, Prefer, Retune, ScanOptions, StorageConfig,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -373,7 +373,7 @@ impl OfNeither {
     pub fn begin(self) -> Call {
         match self {
             OfNeither::Open(settings) => match (*settings).try_into() {
-                Ok(config) => Call::of(Node::start(config), |node| Ok(Outcome::Node(node))),
+                Ok(config) => Call::of(Node::start_with(config), |node| Ok(Outcome::Node(node))),
                 Err(error) => Call::blocking(move || Err(error)),
             },
             OfNeither::Connect { endpoints, timeout_ms } => connect(&endpoints, timeout_ms),
@@ -385,10 +385,10 @@ impl OfNeither {
     }
 }
 
-impl TryFrom<Settings> for NodeConfig {
+impl TryFrom<Settings> for NodeOptions {
     type Error = kvcore::api::Error;
 
-    fn try_from(given: Settings) -> kvcore::api::Result<NodeConfig> {
+    fn try_from(given: Settings) -> kvcore::api::Result<NodeOptions> {
         let usual = NodeConfig::default();
         let storage = StorageConfig {
             memory_limit: given.memory_limit.unwrap_or(usual.storage.memory_limit),
@@ -397,14 +397,12 @@ impl TryFrom<Settings> for NodeConfig {
             snapshot_rate: given.snapshot_rate.unwrap_or(usual.storage.snapshot_rate),
             compaction_rate: given.compaction_rate.unwrap_or(usual.storage.compaction_rate),
         };
-        Ok(NodeConfig {
+        let mut options = NodeOptions::from(NodeConfig {
             listen: given.listen.unwrap_or(usual.listen),
             advertise: given.advertise,
             data_dir: given.data_dir,
             join: given.join,
             bootstrap: given.bootstrap,
-            bootstrap_expect: given.bootstrap_expect,
-            feature_level: given.feature_level,
             founding: Founding {
                 partitions: given.partitions,
                 replication_factor: given.replication_factor,
@@ -419,7 +417,10 @@ impl TryFrom<Settings> for NodeConfig {
                 given.election_timeout_ms.map(Duration::from_millis),
             )?,
             ..usual
-        })
+        });
+        options.bootstrap_expect = given.bootstrap_expect;
+        options.feature_level = given.feature_level;
+        Ok(options)
     }
 }
 

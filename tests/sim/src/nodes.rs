@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use kvcore::api::{Error, Founding, Kind, Node, NodeConfig, StorageConfig, Timers};
+use kvcore::api::{Error, Founding, Kind, Node, NodeConfig, NodeOptions, StorageConfig, Timers};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -77,7 +77,6 @@ impl Seat {
             listen: address(self.host),
             data_dir: Some(data_dir(self.host).into()),
             join: join.map(|other| address(*other)).collect(),
-            bootstrap_expect: self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into()),
             founding: Founding { partitions: Some(PARTITIONS), ..Founding::default() },
             storage: StorageConfig {
                 memory_limit: 16 * MIB,
@@ -88,10 +87,13 @@ impl Seat {
             timers: Timers::new(None, election).unwrap(),
             ..NodeConfig::default()
         };
+        let mut config = NodeOptions::from(config);
+        config.bootstrap_expect =
+            self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into());
         *self.life() = Life::Starting;
         let life = self.life.clone();
         machine::spawn_on(self.host, move || {
-            let ended = match Node::start(config).wait() {
+            let ended = match Node::start_with(config).wait() {
                 Ok(node) => {
                     *life.lock().unwrap() = Life::Up(node.clone());
                     let departed = node.departed().wait().err();

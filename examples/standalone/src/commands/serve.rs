@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use clap::Args;
-use kvcore::api::{Error, Kind, Node, NodeConfig, Op, Result};
+use kvcore::api::{Error, Kind, Node, NodeOptions, Op, Result};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::{Handle, Signals};
@@ -66,8 +66,8 @@ fn raise_descriptor_limit() {
     }
 }
 
-fn serve(config: NodeConfig, tell: SyncSender<Event>, events: &Receiver<Event>) -> Result<()> {
-    let start = Node::start(config);
+fn serve(config: NodeOptions, tell: SyncSender<Event>, events: &Receiver<Event>) -> Result<()> {
+    let start = Node::start_with(config);
     // Both ends of the channel live until the program ends, and it has room for all that is ever sent.
     let started = tell.clone();
     start.on_ready(move || drop(started.try_send(Event::Started)));

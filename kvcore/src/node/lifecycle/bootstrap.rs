@@ -19,7 +19,7 @@ use crate::node::context::Core;
 use crate::node::storage::identity::Place;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Pool, Probed, convert};
-use crate::types::config::{ClusterConfig, NodeConfig};
+use crate::types::config::{ClusterConfig, NodeOptions};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
 
@@ -40,7 +40,7 @@ const REPORT: Duration = Duration::from_secs(5);
 pub(crate) struct Seeker<'a> {
     pub(crate) node: NodeId,
     pub(crate) address: &'a str,
-    pub(crate) config: &'a NodeConfig,
+    pub(crate) config: &'a NodeOptions,
     pub(crate) pool: &'a Pool,
     pub(crate) seam: &'a Seam,
 }

@@ -17,7 +17,7 @@ use crate::node::storage::directory::{Directory, PEERS};
 use crate::node::storage::identity::Identity;
 use crate::raft::blocking;
 use crate::rpc::{self, PeerRecord, Pool, Rejection};
-use crate::types::config::NodeConfig;
+use crate::types::config::NodeOptions;
 use crate::types::os::replace_file;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
 
@@ -184,16 +184,15 @@ impl OldCopy {
     pub(crate) async fn replace(
         self,
         directory: Arc<Directory>,
-        config: NodeConfig,
+        mut config: NodeOptions,
         seam: &Seam,
         deadline: Instant,
-    ) -> Result<NodeConfig> {
+    ) -> Result<NodeOptions> {
         tracing::warn!(node = %self.node, "{}; rejoining under a new id", Rejection::RolledBack.error());
         if self.peers.is_empty() {
             return Err(Rejection::RolledBack.error());
         }
-        let config =
-            NodeConfig { join: self.peers, bootstrap: false, bootstrap_expect: None, ..config };
+        (config.join, config.bootstrap, config.bootstrap_expect) = (self.peers, false, None);
         let identity = Identity::new(seam);
         let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
         let pool = Pool::new(client, None, &config.limits, seam.clone());

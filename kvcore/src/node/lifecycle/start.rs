@@ -33,7 +33,7 @@ use crate::node::storage::identity::{Identity, Place};
 use crate::node::storage::space;
 use crate::raft::blocking;
 use crate::rpc::{self, Caller, Handler, Peer, Pool};
-use crate::types::config::NodeConfig;
+use crate::types::config::NodeOptions;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result, Seam};
 use crate::wal::Tag;
 
@@ -63,7 +63,7 @@ struct Ground {
     address: String,
     pool: Pool,
     handlers: Door,
-    config: NodeConfig,
+    config: NodeOptions,
     seam: Seam,
 }
 
@@ -87,7 +87,8 @@ impl Node {
     /// # Errors
     /// `InvalidArgument`, `WrongCluster`, `Unavailable`, `Corruption`, `StorageFull`, `Unsupported`,
     /// `Internal`. Nothing is left running then.
-    pub async fn start(mut config: NodeConfig, seam: Seam) -> Result<Node> {
+    pub async fn start(config: impl Into<NodeOptions>, seam: Seam) -> Result<Node> {
+        let mut config: NodeOptions = config.into();
         config.validate()?;
         let deadline = Instant::now() + config.start_timeout;
         loop {
@@ -205,7 +206,7 @@ impl Node {
 
 impl Ground {
     /// Takes hold of the directory and the port.
-    async fn lay(mut config: NodeConfig, seam: Seam) -> Result<Ground> {
+    async fn lay(mut config: NodeOptions, seam: Seam) -> Result<Ground> {
         // What is under way is memory as well.
         let share = usize::try_from(config.storage.memory_limit / 4).unwrap_or(usize::MAX);
         config.limits.inflight_bytes = config.limits.inflight_bytes.min(share.max(LEAST_IN_FLIGHT));
@@ -426,7 +427,7 @@ impl Ground {
         };
         let host = Host::new(
             node,
-            self.config.clone(),
+            self.config.config.clone(),
             self.pool.clone(),
             storage.clone(),
             self.seam.clone(),

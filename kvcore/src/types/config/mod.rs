@@ -7,12 +7,14 @@
 
 mod cluster;
 mod node;
+mod options;
 mod storage;
 mod timers;
 mod tuning;
 
 pub use cluster::{ClusterConfig, Founding};
 pub use node::{NodeConfig, check_address, weight_milli};
+pub use options::NodeOptions;
 pub use storage::StorageConfig;
 pub use timers::Timers;
 pub use tuning::{Retune, Tuning};

@@ -4,11 +4,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::cluster::{Founding, out_of_range};
+use super::cluster::Founding;
 use super::storage::StorageConfig;
 use super::timers::Timers;
 use crate::types::error::{Error, Kind, Result};
-use crate::types::level::{self, FeatureLevel};
 use crate::types::limits::Limits;
 
 /// The options of a node.
@@ -26,14 +25,8 @@ pub struct NodeConfig {
     pub join: Vec<String>,
     /// Bootstrap a cluster if no address in `join` belongs to one. Default: false.
     pub bootstrap: bool,
-    /// Create a cluster once this many nodes, this one included, are up, every address in `join` answers, and none
-    /// belongs to a cluster. Give all nodes the same value and addresses. Overrides `bootstrap`. Default: none.
-    pub bootstrap_expect: Option<u16>,
     /// Settings for a new cluster, which an existing cluster must match. Default: all unset.
     pub founding: Founding,
-    /// The feature level of a new cluster; a lower one lets older versions join. An existing cluster keeps its own.
-    /// Default: the highest that this version supports.
-    pub feature_level: Option<FeatureLevel>,
     /// The failure zone (rack, data centre) of this node. Default: none.
     pub zone: Option<String>,
     /// The node's relative share of the data: 0.01 to 100. Default: 1.
@@ -56,9 +49,7 @@ impl Default for NodeConfig {
             data_dir: None,
             join: Vec::new(),
             bootstrap: false,
-            bootstrap_expect: None,
             founding: Founding::default(),
-            feature_level: None,
             zone: None,
             weight: 1.0,
             start_timeout: Duration::from_secs(60),
@@ -88,21 +79,6 @@ impl NodeConfig {
             check_address(address)?;
         }
         weight_milli(self.weight)?;
-        if let Some(level) = self.feature_level.filter(|level| *level > level::SUPPORTED) {
-            return Err(out_of_range("feature_level", level, format!("0 to {}", level::SUPPORTED)));
-        }
-        let most = self.join.len() + 1;
-        if let Some(nodes) =
-            self.bootstrap_expect.filter(|nodes| !(1..=most).contains(&usize::from(*nodes)))
-        {
-            return Err(out_of_range(
-                "bootstrap_expect",
-                nodes,
-                format!(
-                    "at least 1 and at most {most} (this node and those in join); list every expected node in join"
-                ),
-            ));
-        }
         self.timers.validate()?;
         self.limits.validate()?;
         self.storage.validate()?;
