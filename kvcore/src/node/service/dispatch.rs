@@ -9,8 +9,9 @@ use futures::TryFutureExt;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
+use super::join::{admit, members};
 use super::kv;
-use crate::metadata::{Change, NewMember};
+use crate::metadata::Change;
 use crate::node::admin;
 use crate::node::admin::{checks, upgrade};
 use crate::node::context::{Core, Departure};
@@ -19,12 +20,8 @@ use crate::node::replicas::quiescence;
 use crate::placement::Assignment;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Answer, Caller, Handler, convert};
-use crate::types::config::{Founding, check_address};
 use crate::types::level;
 use crate::types::{Budget, ClusterId, Error, GroupId, Kind, NodeId, ReplicaId, Result};
-
-/// How long the member whose place is asked for may take to show that it is alive.
-const PING: Duration = Duration::from_secs(1);
 
 /// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
 pub(crate) struct Handlers {
@@ -311,98 +308,6 @@ fn routes(core: &Core) -> message::Routes {
 
 fn holders(assignment: &Assignment) -> message::Holders {
     message::Holders { nodes: assignment.replicas.iter().map(|replica| replica.node.0).collect() }
-}
-
-fn members(core: &Core) -> Vec<message::Member> {
-    let state = core.state();
-    let member = |member: &crate::metadata::Member| message::Member {
-        node: member.node.0,
-        address: member.address.clone(),
-        zone: member.zone.clone().unwrap_or_default(),
-        weight_milli: member.weight_milli,
-        state: u32::from(member.leaving) + 2 * u32::from(member.dead),
-    };
-    state.members.values().map(member).collect()
-}
-
-/// Lets a node into the cluster.
-async fn admit(core: &Core, join: message::Join, timeout: Duration) -> Result<message::Joined> {
-    let state = core.state();
-    if !state.founded() {
-        return Err(Error::new(Kind::Unavailable, "the cluster is not bootstrapped yet"));
-    }
-    let node = convert::node_id(join.node)
-        .ok_or_else(|| Error::new(Kind::InvalidArgument, "the join request has no node id"))?;
-    check_address(&join.address)?;
-    if join.supported_level < state.level.into() {
-        return Err(Error::new(
-            Kind::Unsupported,
-            "the node is too old for the cluster's feature level; upgrade it",
-        )
-        .with("feature_level", state.level)
-        .with("supported", join.supported_level));
-    }
-    let out_of_range = |_| Error::new(Kind::InvalidArgument, "setting out of range");
-    let demands = Founding {
-        partitions: join.partitions.map(u16::try_from).transpose().map_err(out_of_range)?,
-        replication_factor: join
-            .replication_factor
-            .map(u8::try_from)
-            .transpose()
-            .map_err(out_of_range)?,
-        vnodes: join.vnodes,
-    };
-    demands.agrees_with(join.durable, &state.config)?;
-    let replaces = predecessor(core, node, &join.address).await?;
-    let member = NewMember {
-        node,
-        address: join.address.clone(),
-        zone: (!join.zone.is_empty()).then(|| join.zone.clone()),
-        weight_milli: join.weight_milli,
-    };
-    let change = match state.level {
-        0 => Change::Join { member, replaces },
-        level => Change::JoinAt { member, replaces, level },
-    };
-    let decision = core.decide(&change, timeout).await?;
-    let crate::metadata::Decision::Joined { metadata } = decision else {
-        return Err(Error::internal("unexpected reply type for a join request"));
-    };
-    tracing::info!(%node, address = join.address, "a node joined");
-    let config = &state.config;
-    Ok(message::Joined {
-        cluster: convert::cluster_bytes(Some(core.cluster)),
-        metadata_replica: metadata.0,
-        level: state.level.into(),
-        members: members(core),
-        settings: Some(message::ClusterSettings {
-            partitions: u32::from(config.partitions),
-            replication_factor: u32::from(config.replication_factor),
-            vnodes: config.vnodes,
-            durable: config.durable,
-        }),
-    })
-}
-
-/// The member whose place a joining node takes: one at the same address that is not there any more.
-async fn predecessor(core: &Core, node: NodeId, address: &str) -> Result<Option<NodeId>> {
-    let state = core.state();
-    let known = state.members.values().find(|m| m.address == address && m.node != node);
-    let Some(known) = known else { return Ok(None) };
-    let alive = known.node == core.node || {
-        let ping = request::Body::Ping(message::Ping::default());
-        core.pool.node(known.node).call(ping, PING).await.is_ok()
-    };
-    match alive {
-        true => Err(Error::new(Kind::InvalidArgument, "the address belongs to another member")
-            .with("address", address)
-            .with("member", known.node)),
-        // Whatever it holds would be thrown away. It may only be without its disk for a moment.
-        false => match admin::check_replacement(core, known.node) {
-            Ok(()) => Ok(Some(known.node)),
-            Err(error) => Err(error.into_kind(Kind::Unavailable)),
-        },
-    }
 }
 
 #[cfg(test)]

@@ -7,5 +7,6 @@
 
 pub(super) mod dispatch;
 pub(super) mod gateway;
+mod join;
 pub(super) mod kv;
 pub(super) mod response_quota;
