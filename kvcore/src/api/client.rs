@@ -17,8 +17,8 @@ use super::runtime::{Runtime, enter};
 use super::scan::Scan;
 use super::system;
 use crate::client::{self, Found, Router, Waiter, Way};
-use crate::rpc::{Identity, Peer, Pool};
-use crate::types::config::check_address;
+use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
+use crate::types::config::{Credentials, check_address};
 use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision};
 
 /// A value and the revision that wrote it.
@@ -110,10 +110,26 @@ impl Client {
     /// `InvalidArgument` for an endpoint that does not parse; `Unavailable` if none answers within the connect
     /// timeout.
     pub fn connect(endpoints: &str, options: ClientOptions) -> Op<Client> {
+        Client::connect_with(endpoints, options, Credentials::default())
+    }
+
+    /// Connects over TLS, as the user of a certificate or token.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for unusable files; `Unauthenticated` if either side rejects the other; `PermissionDenied` for an
+    /// unknown user; otherwise as [`connect`](Client::connect).
+    pub fn connect_with(
+        endpoints: &str,
+        options: ClientOptions,
+        mut credentials: Credentials,
+    ) -> Op<Client> {
+        credentials.tls.make_absolute();
         let endpoints: Vec<String> =
             endpoints.split(',').map(|endpoint| endpoint.trim().to_owned()).collect();
         let valid = endpoints.iter().try_for_each(|endpoint| check_address(endpoint));
-        if let Err(error) = valid.and_then(|()| options.limits.validate()) {
+        if let Err(error) =
+            valid.and_then(|()| options.limits.validate()).and_then(|()| credentials.validate())
+        {
             return Op::ready(Err(error));
         }
         let runtime = match Runtime::shared() {
@@ -123,7 +139,18 @@ impl Client {
         let handle = runtime.handle().clone();
         Op::spawn(&handle.clone(), async move {
             let seam = system::seam();
-            let pool = Pool::new(Identity::default(), None, &options.limits, seam.clone());
+            let security = Security {
+                tls: Certificates::load(&credentials.tls, None).await?,
+                token: credentials.token.map(|token| token.trim().into()),
+                ..Security::default()
+            };
+            let pool = Pool::with_security(
+                Identity::default(),
+                None,
+                &options.limits,
+                seam.clone(),
+                security,
+            );
             let found = Router::connect(pool.clone(), endpoints, options.connect_timeout).await;
             let router = match found {
                 Ok(router) => router,

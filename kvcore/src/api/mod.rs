@@ -14,6 +14,7 @@
 //! `op` and `callbacks` deliver results; `options`, `settings` and `settings_table` define options;
 //! `runtime`, `system` and `fork` deal with threads and the host process.
 
+mod access;
 mod administration;
 mod callbacks;
 mod client;
@@ -44,8 +45,13 @@ pub use crate::node::{
     MemberLevel, MemberStatus, MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove,
     RingStatus, Status, UpgradeStatus,
 };
+pub use crate::types::access::{
+    ADMIN_ROLE, AccessChange, AccessList, Grant, NODE_USER, Permission, ROOT_USER, RoleInfo,
+    UserInfo, check_name,
+};
 pub use crate::types::config::{
-    Founding, NodeConfig, NodeOptions, Retune, StorageConfig, Timers, Tuning,
+    Credentials, Founding, NodeConfig, NodeOptions, Retune, StorageConfig, Timers, TlsConfig,
+    Tuning,
 };
 pub use crate::types::limits;
 pub use crate::types::{

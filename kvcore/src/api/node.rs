@@ -14,7 +14,7 @@ use super::options::CallOptions;
 use super::runtime::Runtime;
 use super::system;
 use crate::node::{self, Departure, Status};
-use crate::rpc::Peer;
+use crate::rpc::{Monitored, Peer};
 use crate::types::config::{NodeConfig, NodeOptions};
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
 
@@ -41,6 +41,8 @@ struct Inner {
     listen: String,
     address: String,
     peer: Peer,
+    http: Option<String>,
+    monitored: Arc<dyn Monitored>,
     partitions: u16,
     limits: Limits,
     closed: watch::Sender<bool>,
@@ -91,6 +93,7 @@ impl Node {
         {
             *dir = absolute;
         }
+        config.tls.make_absolute();
         fork::watch();
         if config.data_dir.is_some()
             && let Err(error) = fork::has_engine()
@@ -114,12 +117,15 @@ impl Node {
                     return Err(error);
                 }
             };
+            let (http, monitored) = node.monitoring();
             Ok(Node(Arc::new(Inner {
                 id: node.id(),
                 cluster: node.cluster(),
                 listen: node.listen_address().to_string(),
                 address: node.address().to_owned(),
                 peer: node.peer(),
+                http: http.map(|address| address.to_string()),
+                monitored,
                 partitions: node.partitions(),
                 limits,
                 closed: watch::Sender::new(false),
@@ -149,6 +155,22 @@ impl Node {
     /// The address advertised to other nodes and clients.
     pub fn address(&self) -> String {
         self.0.address.clone()
+    }
+
+    /// Where it serves metrics and probes, `host:port`; `None` without `http_listen`.
+    pub fn http_address(&self) -> Option<String> {
+        self.0.http.clone()
+    }
+
+    /// The node's metrics in the Prometheus text format, as at `/metrics`.
+    ///
+    /// # Errors
+    /// `Closed`, `Forked`.
+    pub fn metrics(&self) -> Op<String> {
+        match self.client() {
+            Ok(_) => Op::spawn(&self.0.handle, self.0.monitored.metrics()),
+            Err(error) => Op::ready(Err(error)),
+        }
     }
 
     /// Returns an in-process client of this node.

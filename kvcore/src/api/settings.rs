@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 
+use super::client::Client;
+use super::op::Op;
 use super::options::ClientOptions;
 use super::settings_table::TABLE;
-use crate::types::config::{NodeOptions, Timers};
+use crate::types::config::{Credentials, NodeOptions, Timers};
 use crate::types::{Error, Kind, Result};
 
 /// What a setting applies to.
@@ -203,6 +205,10 @@ pub struct Settings {
     scope: SettingScope,
     pub(super) node: NodeOptions,
     pub(super) client: ClientOptions,
+    /// The TLS files apply to nodes too.
+    pub(super) credentials: Credentials,
+    /// Whether the program has said who may connect, by `listen` or `same_user_only`.
+    pub(super) audience_chosen: bool,
     pub(super) heartbeat_interval: Option<Duration>,
     pub(super) election_timeout: Option<Duration>,
 }
@@ -261,6 +267,7 @@ impl Settings {
     /// `InvalidArgument` for timers out of range. Other ranges are validated when the node starts.
     pub fn node_config(&self) -> Result<NodeOptions> {
         let mut options = self.node.clone();
+        options.tls = self.credentials.tls.clone();
         options.timers = Timers::new(self.heartbeat_interval, self.election_timeout)?;
         Ok(options)
     }
@@ -268,6 +275,24 @@ impl Settings {
     /// The options for a client.
     pub fn client_options(&self) -> ClientOptions {
         self.client.clone()
+    }
+
+    /// The configuration for the `open` of the bindings: unless `listen` is set, the store serves only this OS user.
+    ///
+    /// # Errors
+    /// As [`node_config`](Settings::node_config).
+    pub fn store_config(&self) -> Result<NodeOptions> {
+        let mut options = self.node_config()?;
+        options.same_user_only |= !self.audience_chosen;
+        Ok(options)
+    }
+
+    /// Connects a client with these settings.
+    ///
+    /// # Errors
+    /// As [`Client::connect_with`].
+    pub fn connect(&self, endpoints: &str) -> Op<Client> {
+        Client::connect_with(endpoints, self.client_options(), self.credentials.clone())
     }
 }
 

@@ -365,6 +365,8 @@ impl Client {
             Ok(_) => Err(unexpected()),
             // A node may have narrower limits than this client: the affair of those who go beyond them.
             Err(error) if error.kind() == Kind::TooLarge => return puts,
+            // One forbidden key must not fail the puts that were batched with it.
+            Err(error) if error.kind() == Kind::PermissionDenied => return puts,
             Err(error) => Err(error),
         };
         let places = outcomes.as_ref().ok().and_then(|outcomes| attempts.remove(&outcomes.len()));

@@ -70,7 +70,9 @@ impl Router {
         found.await.map_err(|error| {
             let kind = match error.kind() {
                 Kind::Timeout => Kind::Unavailable,
-                Kind::WrongCluster => return error,
+                Kind::WrongCluster | Kind::Unauthenticated | Kind::PermissionDenied => {
+                    return error;
+                }
                 kind => kind,
             };
             Error::new(kind, "no endpoint answers; check the addresses and that a node is running")
@@ -247,6 +249,8 @@ impl Router {
                     .with("endpoints", endpoints.join(","))
                     .because(error));
                 }
+                // A denial says more than an endpoint that is down.
+                Err(_) if found.as_ref().is_err_and(|error| error.kind().is_denial()) => {}
                 taken => found = found.or(taken),
             }
             if found.is_ok() {

@@ -7,8 +7,10 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::policy::Policy;
 use super::state::{Member, Move, State};
 use crate::placement::Replica;
+use crate::types::access::AccessChange;
 use crate::types::config::{ClusterConfig, Retune};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Epoch, Error, Kind, NodeId, PartitionId, ReplicaId, Result};
@@ -172,6 +174,13 @@ pub enum Change {
         /// The members that have locked older versions out of their data directories.
         members: Vec<NodeId>,
     },
+    /// Changes the access policy. From level 2 on.
+    Access {
+        /// The change.
+        change: AccessChange,
+        /// Random bytes, which a new user keeps.
+        session_key: [u8; 16],
+    },
 }
 
 /// What a change came to.
@@ -244,6 +253,9 @@ impl State {
     /// # Errors
     /// `Internal` if it cannot be encoded.
     pub fn encode(&self) -> Result<Bytes> {
+        if self.level >= level::ACCESS_CONTROL {
+            return encode(&(self, &*self.policy), vec![WITH_LEVEL, self.level, FORMAT]);
+        }
         encode(
             self,
             if self.level == 0 { vec![FORMAT] } else { vec![WITH_LEVEL, self.level, FORMAT] },
@@ -260,7 +272,11 @@ impl State {
             _ => (0, bytes),
         };
         // The oldest format has no bound moves: an empty map at the end.
-        let mut state: State = parse(bytes, &[0])?;
+        let (mut state, policy): (State, Policy) = match level >= level::ACCESS_CONTROL {
+            true => parse(bytes, &[])?,
+            false => (parse(bytes, &[0])?, Policy::default()),
+        };
+        state.policy = policy.into();
         state.level = level;
         Ok(state)
     }

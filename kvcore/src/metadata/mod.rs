@@ -16,12 +16,14 @@
 mod apply;
 mod change;
 mod members;
+mod policy;
 mod replica;
 mod state;
 mod watch;
 
 pub use apply::stored;
 pub use change::{Change, Decision, NewMember};
+pub use policy::{Policy, Rights};
 pub use replica::{Metadata, MetadataOptions};
 pub use state::{Member, Move, State};
 pub use watch::Watch;

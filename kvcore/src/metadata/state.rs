@@ -1,14 +1,16 @@
 //! The cluster metadata and its state transitions. Pure: no I/O and no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::change::{Change, Decision, NewMember};
+use super::policy::Policy;
 use super::replica::Metadata;
 use crate::placement::{Assignment, Replica, Table, Weighted};
 use crate::types::config::{ClusterConfig, Retune, Tuning};
-use crate::types::level::FeatureLevel;
+use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Epoch, Kind, NodeId, PartitionId, ReplicaId};
 
 /// One member of the cluster.
@@ -81,6 +83,9 @@ pub struct State {
     /// The feature level. Stored in front of the rest, so that level 0 keeps its format.
     #[serde(skip)]
     pub level: FeatureLevel,
+    /// The access policy. Stored after the rest, from level 2 on.
+    #[serde(skip)]
+    pub policy: Arc<Policy>,
 }
 
 impl State {
@@ -171,6 +176,19 @@ impl State {
             Change::Join { member, replaces } => self.join(member, replaces, 0),
             Change::JoinAt { member, replaces, level } => self.join(member, replaces, level),
             Change::Raise { level, members } => self.raise(level, &members),
+            Change::Access { change, session_key } => {
+                let allowed = level::require(self.level, level::ACCESS_CONTROL, "managing users");
+                match allowed
+                    .and_then(|()| Policy::clone(&self.policy).changed(change, session_key))
+                {
+                    Ok(policy) => {
+                        self.policy = Arc::new(policy);
+                        self.advance();
+                        Decision::Done
+                    }
+                    Err(error) => refused(error.kind(), error.message()),
+                }
+            }
             Change::Readdress { node, address } => self.readdress(node, address),
             Change::BeginMove { partition, add, remove } => self.begin(partition, add, remove),
             Change::CommitMove { partition, step } => self.commit(partition, step),

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::host::Host;
 use super::storage::Storage;
@@ -82,6 +83,10 @@ pub(super) struct Core {
     pub(super) sizes: Mutex<BTreeMap<PartitionId, Measured>>,
     /// Whether this node is about to end, and leads nothing more.
     pub(super) stopping: AtomicBool,
+    /// When the access policy here was last known to be the latest.
+    pub(super) policy_confirmed: Mutex<Option<Instant>>,
+    /// How often a replica here has become a leader.
+    pub(super) elections_won: AtomicU64,
     /// Why this node serves no longer, if so.
     pub(super) departed: watch::Sender<Option<Departure>>,
     pub(super) metadata: Metadata,

@@ -22,6 +22,7 @@ mod context;
 mod health;
 mod host;
 mod lifecycle;
+mod metrics;
 mod rebalance;
 mod replicas;
 mod service;

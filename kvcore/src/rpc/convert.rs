@@ -59,6 +59,9 @@ bodies! {
     Check -> Checked,
     Upgrade -> Upgraded,
     PrepareLevel -> LevelPrepared,
+    ChangeAccess -> AccessChanged,
+    ListAccess -> AccessListed,
+    SyncAccess -> AccessSynced,
 }
 
 /// What a page takes when it is sent to whoever called without a link, in bytes: five stand before each message.

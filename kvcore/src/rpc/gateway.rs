@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::handler::Answer;
+use super::handler::{Answer, Origin};
 use super::message::{self, request};
 use crate::types::{Budget, Result, Room};
 
@@ -22,6 +22,8 @@ pub struct Call {
     pub said: bool,
     /// What it takes of the budget of all plain calls: the request is in it already, the answer is to be.
     pub room: Arc<Room>,
+    /// Who calls.
+    pub origin: Origin,
 }
 
 impl Call {

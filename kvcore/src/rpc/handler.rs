@@ -1,5 +1,6 @@
 //! The interface for incoming requests: the caller's identity and the request handler.
 
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::message::{reply, request};
+use crate::types::access::Principal;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
 /// What the process on the other side of a link said about itself.
@@ -22,6 +24,22 @@ pub struct Caller {
     pub cluster: Option<ClusterId>,
     /// Whether the link is for snapshots only.
     pub bulk: bool,
+    /// What the transport has verified. The other fields are only claims.
+    pub origin: Origin,
+}
+
+/// Who a request comes from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Origin {
+    /// The verified identity.
+    pub principal: Principal,
+    /// The source address of an accepted connection.
+    pub ip: Option<IpAddr>,
+}
+
+impl Origin {
+    /// The node's own process.
+    pub const LOCAL: Origin = Origin { principal: Principal::Trusted, ip: None };
 }
 
 /// A reply that is being made.
@@ -36,6 +54,14 @@ pub trait Handler: Send + Sync + 'static {
     /// other requests. It is dropped when `timeout` (how long the caller waits) is over or the link
     /// is lost, so it must be safe to drop at any await. A panic is answered with `Internal`.
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer;
+
+    /// Decides whether a connection may stay, given what the transport found. Requests are still checked one by one.
+    ///
+    /// # Errors
+    /// Why it may not.
+    fn authenticate(&self, principal: Result<Principal>, ip: Option<IpAddr>) -> Result<Origin> {
+        Ok(Origin { principal: principal?, ip })
+    }
 
     /// Passes a request on to a node that the caller has no link to. Called in order, like [`handle`](Handler::handle).
     ///

@@ -42,13 +42,17 @@ pub mod fuzzing;
 mod gateway;
 mod grpc;
 mod handler;
+mod http;
 mod link;
 pub mod message;
 mod pool;
+mod security;
 
 pub use gateway::{Call, Front, Reply};
-pub use handler::{Answer, Caller, Handler};
+pub use handler::{Answer, Caller, Handler, Origin};
+pub use http::Monitored;
 pub use link::handshake::{Identity, Probed};
 pub use pool::Pool;
 pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
 pub use pool::peer::Peer;
+pub use security::{Certificates, Security};

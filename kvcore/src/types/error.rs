@@ -93,6 +93,11 @@ impl Kind {
     pub fn from_code(code: u32) -> Option<Kind> {
         Kind::ALL.iter().copied().find(|kind| kind.code() == code)
     }
+
+    /// Whether access control refused the caller.
+    pub(crate) fn is_denial(self) -> bool {
+        matches!(self, Kind::Unauthenticated | Kind::PermissionDenied)
+    }
 }
 
 impl fmt::Display for Kind {

@@ -9,8 +9,11 @@ pub type FeatureLevel = u8;
 
 /// Partitions remember more client sessions.
 pub const MANY_SESSIONS: FeatureLevel = 1;
+
+/// The metadata holds users, roles and tokens.
+pub const ACCESS_CONTROL: FeatureLevel = 2;
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = MANY_SESSIONS;
+pub const SUPPORTED: FeatureLevel = ACCESS_CONTROL;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

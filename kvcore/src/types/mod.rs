@@ -12,6 +12,7 @@
 //! Only `os` does I/O, and nothing here needs an async runtime, so tests can construct these values
 //! directly.
 
+pub mod access;
 pub mod budget;
 pub mod clock;
 pub mod command;
@@ -23,6 +24,7 @@ pub mod ids;
 mod injected_bugs;
 pub mod level;
 pub mod limits;
+pub(crate) mod log_limit;
 pub(crate) mod os;
 pub mod token;
 

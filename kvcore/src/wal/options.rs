@@ -33,6 +33,8 @@ pub struct Options {
     pub garbage_bytes: u64,
     /// Where the log publishes the sequence number after its last synced batch, before it acknowledges that batch.
     pub sequence: Arc<AtomicU64>,
+    /// Records how long each batch takes to sync.
+    pub sync_seconds: Option<prometheus::Histogram>,
 }
 
 impl Default for Options {
@@ -44,6 +46,7 @@ impl Default for Options {
             queue_bytes: 64 * MIB,
             batch_bytes: 4 * MIB,
             sequence: Arc::default(),
+            sync_seconds: None,
             garbage_bytes: 1024 * MIB as u64,
         }
     }

@@ -26,6 +26,9 @@ use super::queue::Next;
 use super::segment::{DATA_START, Segment, SegmentHeader, Spare, fresh_path, segment_path};
 use crate::types::{Error, Kind, Result};
 
+/// A sync that takes this long is logged.
+const SLOW_SYNC: std::time::Duration = std::time::Duration::from_millis(500);
+
 /// What keeping one entry in memory costs beside its payload, about, in bytes.
 const ENTRY_OVERHEAD: usize = 128;
 
@@ -200,7 +203,19 @@ impl Writer {
         };
         let upkeep = batch.is_upkeep();
         active.put(batch, sequence, shared.segments.oldest())?;
+        let begun = std::time::Instant::now();
         active.segment.file.sync_data().map_err(|error| active.failed(error))?;
+        let took = begun.elapsed();
+        if let Some(histogram) = &shared.options.sync_seconds {
+            histogram.observe(took.as_secs_f64());
+        }
+        if took >= SLOW_SYNC {
+            tracing::warn!(
+                duration_ms = took.as_millis() as u64,
+                bytes,
+                "slow fsync of the log; check the disk"
+            );
+        }
         let (segment, offset) = (active.segment.number, active.offset as u32);
         active.offset += bytes;
         active.stamped = false;

@@ -8,6 +8,7 @@
 //! - `checks` implements the cluster-wide health checks.
 //! - `upgrade` reports and raises the feature level.
 
+pub(super) mod access;
 pub(super) mod availability;
 pub(super) mod checks;
 pub(super) mod ring_status;

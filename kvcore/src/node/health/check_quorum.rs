@@ -2,8 +2,9 @@
 //! from it would refuse to vote for another. This also ends a stalled leadership transfer, since a
 //! transfer stops the heartbeats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::node::context::Core;
@@ -20,10 +21,16 @@ const FIRST_MISSES: u32 = 8;
 pub(crate) async fn run(core: Arc<Core>) {
     let period = (core.config.timers.election_max / 2).max(PERIOD);
     let mut misses = BTreeMap::new();
+    let mut terms = BTreeSet::new();
     loop {
         tokio::time::sleep(period).await;
         let before = std::mem::take(&mut misses);
-        for group in core.groups_that(Group::leads) {
+        let led = core.groups_that(Group::leads);
+        let now: BTreeSet<_> =
+            led.iter().filter_map(|group| Some((group.tag().group, group.leads_in()?))).collect();
+        core.elections_won.fetch_add(now.difference(&terms).count() as u64, Ordering::Relaxed);
+        terms = now;
+        for group in led {
             let (id, age) = (group.tag().group, group.quorum_age());
             let Some(term) = group.leads_in().filter(|_| age.is_none_or(|age| age > 2 * period))
             else {

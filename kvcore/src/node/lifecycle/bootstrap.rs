@@ -139,6 +139,14 @@ impl Seeker<'_> {
     /// Whether enough nodes answered for this one to create a cluster.
     fn check_bootstrap(&self, probes: &[Result<Probed>]) -> Result<()> {
         let config = self.config;
+        // A node that refuses this one's credentials may belong to the cluster.
+        if let Some(denial) = probes
+            .iter()
+            .filter_map(|probe| probe.as_ref().err())
+            .find(|error| error.kind().is_denial())
+        {
+            return Err(denial.again());
+        }
         if config.bootstrap_expect.is_none() && (config.bootstrap || config.join.is_empty()) {
             return Ok(());
         }

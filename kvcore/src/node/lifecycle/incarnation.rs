@@ -156,6 +156,7 @@ pub(crate) struct OldCopy {
     cluster: ClusterId,
     address: String,
     peers: Vec<String>,
+    security: rpc::Security,
 }
 
 impl OldCopy {
@@ -176,7 +177,13 @@ impl OldCopy {
         }
         let others = state.members.keys().filter(|node| **node != core.node);
         let peers = others.filter_map(|node| core.pool.address(*node)).collect();
-        Ok(OldCopy { node: core.node, cluster: core.cluster, address: core.address.clone(), peers })
+        Ok(OldCopy {
+            node: core.node,
+            cluster: core.cluster,
+            address: core.address.clone(),
+            peers,
+            security: core.pool.security().clone(),
+        })
     }
 
     /// Joins under a new id in the member's place, then sets the old files aside. The cluster accepts that only if every
@@ -195,7 +202,7 @@ impl OldCopy {
         (config.join, config.bootstrap, config.bootstrap_expect) = (self.peers, false, None);
         let identity = Identity::new(seam);
         let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
-        let pool = Pool::new(client, None, &config.limits, seam.clone());
+        let pool = Pool::with_security(client, None, &config.limits, seam.clone(), self.security);
         let seeker = Seeker {
             node: identity.node,
             address: &self.address,

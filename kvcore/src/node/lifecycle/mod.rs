@@ -8,6 +8,7 @@
 
 pub(super) mod bootstrap;
 pub(super) mod incarnation;
+mod listen;
 pub(super) mod readiness;
 pub(super) mod removal;
 pub(super) mod start;

@@ -9,30 +9,30 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::bootstrap::{Seeker, found};
 use super::incarnation::{self, OldCopy};
+use super::listen::{Listening, listen};
 use super::readiness::Readiness;
 use super::{readiness, removal};
 use crate::metadata::{Metadata, MetadataOptions};
+use crate::node::admin::access;
 use crate::node::context::{Core, Departure};
 use crate::node::health::{check_quorum, disk_monitor, failover, liveness, report};
 use crate::node::host::Host;
 use crate::node::rebalance::{catch_up, executor, scheduler};
 use crate::node::replicas::{log_compaction, quiescence, reconciler};
 use crate::node::service::dispatch::Handlers;
-use crate::node::service::gateway::Front;
 use crate::node::storage::Storage;
 use crate::node::storage::corruption::Damage;
 use crate::node::storage::directory::Directory;
 use crate::node::storage::identity::{Identity, Place};
 use crate::node::storage::space;
 use crate::raft::blocking;
-use crate::rpc::{self, Caller, Handler, Peer, Pool};
+use crate::rpc::{Caller, Monitored, Origin, Peer, Pool};
 use crate::types::config::NodeOptions;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result, Seam};
 use crate::wal::Tag;
@@ -48,6 +48,7 @@ pub struct Node {
     pub(in crate::node) core: Arc<Core>,
     handlers: Door,
     listen: SocketAddr,
+    http: Option<SocketAddr>,
     tasks: JoinSet<()>,
     // Held to the end: whoever opens the directory next must find everything written, and free.
     directory: Option<Arc<Directory>>,
@@ -60,6 +61,7 @@ struct Ground {
     /// Whether the identity was found rather than made.
     known: bool,
     listen: SocketAddr,
+    http: Option<SocketAddr>,
     address: String,
     pool: Pool,
     handlers: Door,
@@ -125,6 +127,7 @@ impl Node {
         tasks.spawn(quiescence::run(core.clone()));
         tasks.spawn(check_quorum::run(core.clone()));
         tasks.spawn(catch_up::run(core.clone()));
+        tasks.spawn(access::run(core.clone()));
         tasks.spawn(report::run(core.clone()));
         tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()));
         tasks.spawn(incarnation::run(core.clone()));
@@ -146,6 +149,11 @@ impl Node {
         self.listen
     }
 
+    /// Where it serves HTTP, and the source of its metrics.
+    pub fn monitoring(&self) -> (Option<SocketAddr>, Arc<dyn Monitored>) {
+        (self.http, self.handlers.0.clone())
+    }
+
     /// What others dial.
     pub fn address(&self) -> &str {
         &self.core.address
@@ -163,6 +171,7 @@ impl Node {
             address: Some(self.core.address.clone()),
             cluster: Some(self.core.cluster),
             bulk: false,
+            origin: Origin::LOCAL,
         };
         Peer::local(self.handlers.0.clone(), Arc::new(caller))
     }
@@ -217,38 +226,15 @@ impl Ground {
         };
         let known = identity.is_some();
         let identity = identity.unwrap_or_else(|| Identity::new(&seam));
-        let listen = config.listen_address()?;
-        let unusable = |error: std::io::Error| {
-            Error::new(Kind::InvalidArgument, "cannot listen on the address")
-                .with("listen", &config.listen)
-                .because(error)
-        };
-        let listener = TcpListener::bind(listen).await.map_err(unusable)?;
-        let bound = listener.local_addr().map_err(unusable)?;
-        let address = config.advertise.clone().unwrap_or_else(|| bound.to_string());
-        let handlers = Arc::new(Handlers::new(config.limits.inflight_bytes));
-        let who = rpc::Identity {
-            node: Some(identity.node),
-            cluster: identity.place.as_ref().map(|place| place.cluster),
-            address: address.clone(),
-        };
-        let handler: Arc<dyn Handler> = handlers.clone();
-        let pool = Pool::new(who, Some(handler), &config.limits, seam.clone());
-        if directory.is_some() {
-            pool.incarnations().await_log();
-        }
-        let front =
-            Front::new(handlers.clone(), config.limits.clone(), seam.clone(), handlers.serves());
-        if let Err(error) = pool.serve(listener, Some(Arc::new(front))) {
-            pool.close().await;
-            return Err(error);
-        }
+        let Listening { bound, http, address, pool, handlers } =
+            listen(&config, &identity, &seam).await?;
         let handlers = Door(handlers);
         Ok(Ground {
             directory,
             identity,
             known,
             listen: bound,
+            http,
             address,
             pool,
             handlers,
@@ -281,6 +267,7 @@ impl Ground {
             core,
             handlers: self.handlers,
             listen: self.listen,
+            http: self.http,
             tasks: JoinSet::new(),
             directory: self.directory,
         };
@@ -443,6 +430,8 @@ impl Ground {
             space,
             vitals: Mutex::default(),
             sizes: Mutex::default(),
+            policy_confirmed: Mutex::default(),
+            elections_won: 0.into(),
             stopping: AtomicBool::new(false),
             departed: watch::Sender::new(None),
             metadata,

@@ -1,26 +1,37 @@
-//! Dispatches requests from links and from the in-process client. Raft messages are refused from
-//! clients, removed nodes and other clusters.
+//! Dispatches requests from links, the gRPC gateway and the in-process client.
+//!
+//! Invariant: every request passes `Handlers::handle`, which authorizes it before anything else, and then times and
+//! audits it. Raft messages are also refused from removed nodes and other clusters.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::TryFutureExt;
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use parking_lot::RwLock;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
+use super::audit::{self, AdminAction};
+use super::authorization::{Class, authorize, classify, node_only, user_name};
 use super::join::{admit, members};
 use super::kv;
 use crate::metadata::Change;
 use crate::node::admin;
-use crate::node::admin::{checks, upgrade};
+use crate::node::admin::{access, checks, upgrade};
 use crate::node::context::{Core, Departure};
 use crate::node::health::report;
+use crate::node::metrics::Metrics;
 use crate::node::replicas::quiescence;
 use crate::placement::Assignment;
+use crate::raft::blocking;
 use crate::rpc::message::{self, reply, request};
-use crate::rpc::{Answer, Caller, Handler, convert};
+use crate::rpc::{Answer, Caller, Handler, Monitored, Origin, convert};
+use crate::types::access::Principal;
 use crate::types::level;
+use crate::types::log_limit::LogLimit;
 use crate::types::{Budget, ClusterId, Error, GroupId, Kind, NodeId, ReplicaId, Result};
 
 /// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
@@ -30,18 +41,24 @@ pub(crate) struct Handlers {
     serves: watch::Sender<bool>,
     /// Set when the node stops serving: why it stopped by itself, or `None` if it was closed.
     stopped: OnceLock<Option<Departure>>,
+    metrics: Metrics,
+    created: Instant,
+    denials: LogLimit<20>,
 }
 
 impl Handlers {
     /// Handlers of a node that has not started, for requests of so many bytes at once.
-    pub(crate) fn new(inflight_bytes: usize) -> Handlers {
+    pub(crate) fn new(inflight_bytes: usize) -> Result<Handlers> {
         let serves = watch::Sender::new(false);
-        Handlers {
+        Ok(Handlers {
+            metrics: Metrics::new()?,
+            created: Instant::now(),
+            denials: LogLimit::default(),
             core: RwLock::default(),
             in_flight: Budget::new(inflight_bytes),
             serves,
             stopped: OnceLock::new(),
-        }
+        })
     }
 
     /// From now on requests go to this node.
@@ -89,6 +106,29 @@ impl Handlers {
         self.serves.subscribe()
     }
 
+    /// The running node, if it allows the request.
+    pub(super) fn authorize(
+        &self,
+        origin: &Origin,
+        request: &mut request::Body,
+    ) -> Result<Arc<Core>> {
+        let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
+        authorize(&core, &origin.principal, request)
+            .map_err(|error| self.refuse(origin.ip, classify(request).1, error))?;
+        Ok(core)
+    }
+
+    /// Counts and logs an error if it is a denial.
+    fn refuse(&self, from: Option<IpAddr>, operation: &str, error: Error) -> Error {
+        if error.kind().is_denial() {
+            self.metrics.count_denial(error.kind());
+            if let Some(suppressed) = self.denials.admit(self.created.elapsed()) {
+                audit::denied(from, operation, &error, suppressed);
+            }
+        }
+        error
+    }
+
     fn dispatch(
         &self,
         core: Arc<Core>,
@@ -130,6 +170,15 @@ impl Handlers {
             request::Body::Upgrade(asked) => Box::pin(async move {
                 upgrade::run(&core, asked.finalize, timeout).await.map(Into::into)
             }),
+            request::Body::ChangeAccess(asked) => {
+                Box::pin(async move { access::change(&core, asked, timeout).await.map(Into::into) })
+            }
+            request::Body::ListAccess(_) => {
+                Box::pin(async move { access::list(&core).await.map(Into::into) })
+            }
+            request::Body::SyncAccess(_) => Box::pin(async move {
+                access::sync(&core).await.map(|()| message::AccessSynced {}.into())
+            }),
             request::Body::PrepareLevel(asked) => {
                 check_member(core.cluster, &core.state().removed, caller)?;
                 Box::pin(async move {
@@ -158,12 +207,45 @@ impl Handlers {
 }
 
 impl Handler for Handlers {
-    fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
-        let Some(core) = self.core.read().clone() else {
-            return Box::pin(std::future::ready(Err(self.not_serving())));
+    fn handle(
+        &self,
+        caller: &Arc<Caller>,
+        mut request: request::Body,
+        timeout: Duration,
+    ) -> Answer {
+        let failed = |error| std::future::ready(Err(error)).boxed();
+        let (origin, (class, operation)) = (&caller.origin, classify(&request));
+        let core = match self.authorize(origin, &mut request) {
+            Ok(core) => core,
+            Err(error) => return failed(error),
         };
-        self.dispatch(core, caller, request, timeout)
-            .unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
+        let timed = class != Class::Node && !core.config.disable_request_metrics;
+        let timer = timed.then(|| self.metrics.requests.begin(operation, &request)).flatten();
+        let action = (class == Class::AdminChange).then(|| {
+            AdminAction::begin(user_name(&core.state(), &origin.principal), origin.ip, &request)
+        });
+        let mut answer = self.dispatch(core, caller, request, timeout).unwrap_or_else(failed);
+        if let Some(action) = action {
+            answer = answer.inspect(|result| action.finish(result.as_ref().err())).boxed();
+        }
+        if let Some(timer) = timer {
+            answer = answer
+                .inspect(|result| timer.finish(result.as_ref().err().map(Error::kind)))
+                .boxed();
+        }
+        answer
+    }
+
+    fn authenticate(&self, principal: Result<Principal>, ip: Option<IpAddr>) -> Result<Origin> {
+        let known = principal.and_then(|principal| {
+            // Nodes connect to each other before they serve.
+            if !principal.may_be_node() {
+                let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
+                authorize(&core, &principal, &mut message::Route {}.into())?;
+            }
+            Ok(Origin { principal, ip })
+        });
+        known.map_err(|error| self.refuse(ip, "connect", error))
     }
 
     fn relay(
@@ -173,6 +255,9 @@ impl Handler for Handlers {
         request: request::Body,
         timeout: Duration,
     ) -> Result<Answer> {
+        if !caller.origin.principal.may_be_node() {
+            return Err(self.refuse(caller.origin.ip, "relay", node_only()));
+        }
         let no_route = || Error::new(Kind::Unavailable, "no route to the node").with("node", to);
         let core = self.core.read().clone().ok_or_else(no_route)?;
         // The destination takes this node for the caller, so the caller is checked here.
@@ -184,6 +269,22 @@ impl Handler for Handlers {
             return Err(no_route());
         }
         Ok(Box::pin(peer.call(request, timeout).map_err(kv::ending)))
+    }
+}
+
+impl Monitored for Handlers {
+    fn is_live(&self) -> bool {
+        self.stopped.get().is_none()
+    }
+
+    fn is_ready(&self) -> bool {
+        *self.serves.borrow()
+    }
+
+    fn metrics(&self) -> BoxFuture<'static, Result<String>> {
+        let (metrics, core, ready) =
+            (self.metrics.clone(), self.core.read().clone(), self.is_ready());
+        blocking(move || metrics.render(core.as_deref(), ready)).boxed()
     }
 }
 
@@ -255,6 +356,12 @@ fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
         GroupId::Metadata => {
             let metadata = core.metadata.group();
             match metadata.tag().replica == ReplicaId(to) {
+                true if matches!(request, request::Body::ReadIndex(_)) => {
+                    Ok(Box::pin(async move {
+                        Ok(message::ReadIndexed { index: access::read_index(&metadata).await? }
+                            .into())
+                    }))
+                }
                 true => Ok(metadata.take(request)),
                 false => Err(absent()),
             }

@@ -1,18 +1,21 @@
 //! The gRPC gateway: serves public RPCs through an ordinary in-process client.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::dispatch::Handlers;
 use super::response_quota::Meter;
 use crate::client::{Attempt, Client, Found, Pair, Query, Scan, Way, behind};
-use crate::rpc::message::{self, batch_result, get_many_result, request};
-use crate::rpc::{self, Answer, Call, Caller, Handler, Peer, Reply, convert};
+use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
+use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
 use crate::types::{
     Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Result, Seam,
     SessionId, limits,
@@ -22,13 +25,18 @@ use crate::types::{
 const VALUES_BYTES: usize = limits::BATCH_BYTES;
 /// Scans that are open at once.
 const SCANS: usize = 64;
+/// Clients that are kept for users.
+const USERS: usize = 1024;
 /// How long a scan waits for its reader to take a page.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Answers plain calls.
 pub(crate) struct Front {
+    /// For callers without restrictions.
     client: Client,
-    handler: Arc<dyn Handler>,
+    /// Puts are batched per user, because a batch is authorized as a whole.
+    users: Mutex<HashMap<Origin, Client>>,
+    handler: Arc<Handlers>,
     budget: Budget,
     scans: Arc<Semaphore>,
     serves: watch::Receiver<bool>,
@@ -37,21 +45,36 @@ pub(crate) struct Front {
 impl Front {
     /// A front over the node whose handler that is.
     pub(crate) fn new(
-        handler: Arc<dyn Handler>,
+        handler: Arc<Handlers>,
         limits: Limits,
         seam: Seam,
         serves: watch::Receiver<bool>,
     ) -> Front {
         let budget = Budget::new(limits.inflight_bytes);
         let scans = Arc::new(Semaphore::new(SCANS));
-        let client = Client::new(Way::Here(stranger(handler.clone())), limits, seam);
-        Front { client, handler, budget, scans, serves }
+        let client = Client::new(Way::Here(local(handler.clone(), &Origin::LOCAL)), limits, seam);
+        Front { client, users: Mutex::default(), handler, budget, scans, serves }
     }
 
     /// The client, for one call, whose answers take room; of values there may be so much.
     fn metered(&self, call: &Call, most: usize) -> (Client, Arc<Meter>) {
         let meter = Arc::new(Meter::new(self.handler.clone(), call.room.clone(), most));
-        (self.client.by(Way::Here(stranger(meter.clone()))), meter)
+        (self.client.by(Way::Here(local(meter.clone(), &call.origin))), meter)
+    }
+
+    /// The client that writes on a caller's behalf.
+    fn writer(&self, origin: &Origin) -> Client {
+        if origin.principal.may_be_node() {
+            return self.client.clone();
+        }
+        let mut users = self.users.lock();
+        if users.len() >= USERS {
+            users.clear();
+        }
+        users
+            .entry(origin.clone())
+            .or_insert_with(|| self.client.by(Way::Here(local(self.handler.clone(), origin))))
+            .clone()
     }
 
     fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
@@ -62,17 +85,23 @@ impl Front {
         })?;
         let (client, meter) = self.metered(call, usize::MAX);
         let asked = query.freshness.consistency;
-        Ok(Opened { scan: Scan::new(client, query), meter, asked, _place: place })
+        let range = message::Scan {
+            start: query.start.clone(),
+            end: query.end.clone(),
+            ..message::Scan::default()
+        };
+        Ok(Opened { range, scan: Scan::new(client, query), meter, asked, _place: place })
     }
 }
 
-/// The node, for whoever calls over gRPC: nobody that we know, like a client.
-fn stranger(handler: Arc<dyn Handler>) -> Peer {
-    Peer::local(handler, Arc::new(Caller::default()))
+/// The node as a peer, called on behalf of a gRPC caller.
+fn local(handler: Arc<dyn Handler>, origin: &Origin) -> Peer {
+    Peer::local(handler, Arc::new(Caller { origin: origin.clone(), ..Caller::default() }))
 }
 
 /// A scan with what it takes of the node.
 struct Opened {
+    range: message::Scan,
     scan: Scan,
     meter: Arc<Meter>,
     asked: Consistency,
@@ -207,7 +236,7 @@ impl rpc::Front for Front {
     }
 
     fn put(&self, request: message::PutRequest, call: Call) -> Reply<message::PutResponse> {
-        let client = self.client.clone();
+        let client = self.writer(&call.origin);
         async move {
             let message::PutRequest { key, value, if_revision, attempt: numbered } = request;
             let revision = match numbered.map(attempt) {
@@ -230,7 +259,7 @@ impl rpc::Front for Front {
         request: message::DeleteRequest,
         call: Call,
     ) -> Reply<message::DeleteResponse> {
-        let client = self.client.clone();
+        let client = self.writer(&call.origin);
         async move {
             let message::DeleteRequest { key, if_revision, attempt: numbered } = request;
             let existed = match numbered.map(attempt) {
@@ -271,7 +300,7 @@ impl rpc::Front for Front {
     }
 
     fn batch(&self, request: message::BatchRequest, call: Call) -> Reply<message::BatchResponse> {
-        let client = self.client.clone();
+        let client = self.writer(&call.origin);
         async move {
             let changes = request.changes.into_iter().map(|change| match change {
                 message::BatchChange { key, value: Some(value) } => Change::Put { key, value },
@@ -306,6 +335,7 @@ impl rpc::Front for Front {
             Ok(opened) => opened,
             Err(error) => return stream::once(std::future::ready(Err(error))).boxed(),
         };
+        let operation = Some(execute::Operation::Scan(opened.range.clone()));
         // None at the end, and after an error.
         let pages = stream::unfold(Some(opened), |opened| async move {
             let mut opened = opened?;
@@ -314,11 +344,22 @@ impl rpc::Front for Front {
                 Err(error) => Some((Err(error), None)),
             }
         });
-        hand(pages, call.said.then_some(call.deadline), PATIENCE)
+        let pages = hand(pages, call.said.then_some(call.deadline), PATIENCE);
+        // Pages are read ahead, so each is checked again as it leaves: the permission may have been revoked since.
+        let (handler, mut request) = (
+            self.handler.clone(),
+            message::Execute { operation, ..message::Execute::default() }.into(),
+        );
+        let origin = call.origin;
+        pages
+            .map(move |page| {
+                page.and_then(|page| handler.authorize(&origin, &mut request).map(|_| page))
+            })
+            .boxed()
     }
 
     fn ask(&self, request: request::Body, call: Call) -> Answer {
-        Box::pin(stranger(self.handler.clone()).call(request, call.left()))
+        Box::pin(local(self.handler.clone(), &call.origin).call(request, call.left()))
     }
 }
 

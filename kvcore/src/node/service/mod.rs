@@ -5,6 +5,8 @@
 //! - `gateway` serves the public gRPC API.
 //! - `response_quota` accounts for the memory of its responses.
 
+mod audit;
+mod authorization;
 pub(super) mod dispatch;
 pub(super) mod gateway;
 mod join;

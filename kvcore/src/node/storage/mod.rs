@@ -20,6 +20,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
+use prometheus::{Histogram, HistogramOpts, exponential_buckets};
 
 use self::directory::{Directory, LOG, LayoutGuard, SNAPSHOTS, STATE};
 use self::identity::Identity;
@@ -48,6 +49,7 @@ pub(super) struct Storage {
     logs: RwLock<Logs>,
     /// See [`wal::Options::sequence`].
     pub(super) log_sequence: Arc<AtomicU64>,
+    pub(super) sync_seconds: Histogram,
     engine: Arc<dyn Engine>,
     staging: Staging,
     /// When the state was last opened anew.
@@ -75,6 +77,11 @@ impl Storage {
     pub(super) fn open(dir: Option<&Path>, config: &StorageConfig, seed: u64) -> Result<Storage> {
         let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
         let log_sequence = Arc::default();
+        let options =
+            HistogramOpts::new("distkv_fsync_duration_seconds", "Time to sync a batch of the log.");
+        let sync_seconds = exponential_buckets(0.000_125, 2.0, 17)
+            .and_then(|buckets| Histogram::with_opts(options.buckets(buckets)))
+            .map_err(|error| Error::internal("cannot create a metric").because(error))?;
         let (logs, engine): (Logs, Arc<dyn Engine>) = match dir {
             None => {
                 // A replica that arrives may find here what other nodes let in for the partitions that they
@@ -86,7 +93,8 @@ impl Storage {
             }
             Some(dir) => {
                 let engine = open_state(&dir.join(STATE), config)?;
-                let wal = Wal::open(&dir.join(LOG), wal_options(config, &log_sequence))?;
+                let wal =
+                    Wal::open(&dir.join(LOG), wal_options(config, &log_sequence, &sync_seconds))?;
                 // Before the node is a member of anything: see `check`.
                 wal.establish()?;
                 (Logs::Disk(wal), engine)
@@ -100,6 +108,7 @@ impl Storage {
             config: config.clone(),
             logs: RwLock::new(logs),
             log_sequence,
+            sync_seconds,
             engine,
             staging,
             reopened: Mutex::default(),
@@ -345,7 +354,10 @@ impl Storage {
         // It says once more what it failed with.
         drop(failed.close());
         // Nobody waits for the lock while the log is read back.
-        let opened = Wal::open(&dir.join(LOG), wal_options(&self.config, &self.log_sequence))?;
+        let opened = Wal::open(
+            &dir.join(LOG),
+            wal_options(&self.config, &self.log_sequence, &self.sync_seconds),
+        )?;
         *self.logs.write() = Logs::Disk(opened);
         Ok(())
     }
@@ -407,7 +419,11 @@ fn parse_owner(stored: &[u8]) -> Result<ReplicaId> {
     Ok(ReplicaId(u64::from_le_bytes(bytes)))
 }
 
-fn wal_options(config: &StorageConfig, sequence: &Arc<AtomicU64>) -> wal::Options {
+fn wal_options(
+    config: &StorageConfig,
+    sequence: &Arc<AtomicU64>,
+    syncs: &Histogram,
+) -> wal::Options {
     let usual = wal::Options::default();
     let cache = usize::try_from(config.memory_limit / LOG_CACHE).unwrap_or(usize::MAX);
     wal::Options {
@@ -415,6 +431,7 @@ fn wal_options(config: &StorageConfig, sequence: &Arc<AtomicU64>) -> wal::Option
         garbage_bytes: config.log_budget / 2,
         cache_bytes: usual.cache_bytes.min(cache),
         sequence: sequence.clone(),
+        sync_seconds: Some(syncs.clone()),
         ..usual
     }
 }

@@ -74,7 +74,8 @@ impl Service<http::Request<Body>> for Gate {
             Err(error) => return Box::pin(std::future::ready(Ok(status(&error).into_http()))),
         };
         let (deadline, end, said) = deadline(request.headers());
-        request.extensions_mut().insert(Call { deadline, said, room: Arc::clone(&room) });
+        let origin = request.extensions_mut().remove().unwrap_or_default();
+        request.extensions_mut().insert(Call { origin, deadline, said, room: Arc::clone(&room) });
         let held = Arc::clone(&room);
         let request = request.map(|body| AxumBody::from_stream(Receiving::new(body, room)));
         let answer = self.routes.call(request);

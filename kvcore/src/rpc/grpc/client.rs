@@ -3,12 +3,13 @@
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
+use tonic::metadata::AsciiMetadataValue;
 
 use super::dns::Names;
 use super::keepalive::{PING, PING_ANSWER, Pings};
@@ -16,6 +17,8 @@ use super::sending::{Encoded, Sending, packets};
 use super::{HTTP_FRAME, Incoming, Outgoing, PACKET};
 use crate::rpc::link::activity::Activity;
 use crate::rpc::message::peer_client::PeerClient;
+use crate::rpc::security::Security;
+use crate::types::access::Principal;
 use crate::types::config::check_address;
 use crate::types::{Error, Kind, Result};
 
@@ -29,13 +32,21 @@ pub(in crate::rpc) async fn dial(
     names: Names,
     window: u32,
     activity: Activity,
-) -> Result<(Outgoing, Incoming)> {
+    security: &Security,
+) -> Result<(Outgoing, Incoming, Principal)> {
     check_address(address)?;
     let origin: http::Uri =
         format!("http://{address}").parse().map_err(|error| unavailable(&error))?;
     let mut connector = HttpConnector::new_with_resolver(names);
     connector.set_nodelay(true);
-    let tcp = connector.call(origin.clone()).await.map_err(|error| unavailable(&error))?;
+    let connect = || {
+        connector
+            .call(origin.clone())
+            .map_ok(TokioIo::into_inner)
+            .map_err(|error| unavailable(&error))
+    };
+    let (stream, remote) = security.connect(address, connect).await?;
+    let (principal, encrypted) = (remote.principal(None)?, remote.is_encrypted());
     let (requests, connection) = Builder::new(TokioExecutor::new())
         .timer(Pings(activity))
         .keep_alive_interval(PING)
@@ -44,7 +55,7 @@ pub(in crate::rpc) async fn dial(
         .initial_stream_window_size(window)
         .initial_connection_window_size(window)
         .max_frame_size(HTTP_FRAME)
-        .handshake(tcp)
+        .handshake(TokioIo::new(stream))
         .await
         .map_err(|error| unavailable(&error))?;
     // It ends with the stream; whoever has that hears how.
@@ -54,9 +65,20 @@ pub(in crate::rpc) async fn dial(
     let mut client = PeerClient::with_origin(carrier, origin)
         .max_decoding_message_size(PACKET)
         .max_encoding_message_size(PACKET);
-    let response = client.link(packets).await.map_err(|status| super::server::lost(&status))?;
-    let incoming = response.into_inner().map_err(|status| super::server::lost(&status)).boxed();
-    Ok((outgoing, incoming))
+    let mut request = tonic::Request::new(packets);
+    if let Some(token) = security.token.as_ref().filter(|_| encrypted) {
+        let mut header = AsciiMetadataValue::try_from(format!("Bearer {token}"))
+            .map_err(|error| unavailable(&error))?;
+        header.set_sensitive(true);
+        request.metadata_mut().insert("authorization", header);
+    }
+    let response = client.link(request).await.map_err(|status| super::server::lost(&status))?;
+    let incoming = response.into_inner().map_err(|status| super::server::lost(&status));
+    Ok((
+        outgoing,
+        incoming.take_until(async move { remote.invalidated().await }).boxed(),
+        principal,
+    ))
 }
 
 /// A connection for one link, whose bytes hold what its packets held.

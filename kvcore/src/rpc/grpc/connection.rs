@@ -1,5 +1,6 @@
 //! An accepted TCP connection with handshake and shutdown timeouts.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -19,6 +20,8 @@ use crate::types::Result;
 const HELLO: Duration = Duration::from_secs(5);
 /// How long the last words may take after the end.
 const LAST_WORDS: Duration = Duration::from_millis(200);
+/// How much is read from a connection that has yet to authenticate.
+const UNAUTHENTICATED_BYTES: usize = 64 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
@@ -105,20 +108,50 @@ pub(super) struct Connection {
     bell: Doorbell,
     patience: BoxFuture<'static, ()>,
     over: bool,
+    /// Bytes that may still be read before authentication; `None` without a limit.
+    allowance: Option<usize>,
 }
 
 impl Connection {
-    pub(super) fn new(tcp: TcpStream, slot: Slot, stop: watch::Receiver<bool>) -> Connection {
+    pub(super) fn new(
+        tcp: TcpStream,
+        slot: Slot,
+        restricted: bool,
+        stop: watch::Receiver<bool>,
+    ) -> Connection {
         let stage = Arc::new(watch::Sender::new(Stage::Connected));
         let activity = Activity::default();
         let patience = Box::pin(patience(stage.subscribe(), activity.begin(), stop));
         let bell = Doorbell { stage, activity, slot: Arc::new(slot) };
-        Connection { tcp, bell, patience, over: false }
+        Connection {
+            tcp,
+            bell,
+            patience,
+            over: false,
+            allowance: restricted.then_some(UNAUTHENTICATED_BYTES),
+        }
     }
 
     /// For those who serve what comes over it.
     pub(super) fn bell(&self) -> Doorbell {
         self.bell.clone()
+    }
+
+    /// Waits for the first byte, without consuming it.
+    pub(super) async fn first_byte(&mut self) -> io::Result<u8> {
+        let mut byte = [0];
+        poll_fn(|context| {
+            self.check(context)?;
+            self.tcp.poll_peek(context, &mut ReadBuf::new(&mut byte))
+        })
+        .await?;
+        Ok(byte[0])
+    }
+
+    /// Tells whether the connection has authenticated by now, without keeping it alive.
+    pub(super) fn authenticated(&self) -> impl Fn() -> bool + Send + use<> {
+        let stage = self.bell.stage.subscribe();
+        move || matches!(*stage.borrow(), Stage::Visited | Stage::Greeted)
     }
 
     /// What is under way over it.
@@ -172,7 +205,18 @@ impl AsyncRead for Connection {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(context)?;
-        Pin::new(&mut self.tcp).poll_read(context, buffer)
+        if self.allowance == Some(0) {
+            if !self.authenticated()() {
+                // `check` has registered the waker for a change of stage and for the timeout.
+                return Poll::Pending;
+            }
+            self.allowance = None;
+        }
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.tcp).poll_read(context, buffer);
+        self.allowance =
+            self.allowance.map(|left| left.saturating_sub(buffer.filled().len() - before));
+        read
     }
 }
 

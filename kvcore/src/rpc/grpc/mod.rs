@@ -26,6 +26,7 @@ mod connection;
 mod connection_limit;
 mod dns;
 mod keepalive;
+mod listener;
 mod sending;
 pub(super) mod server;
 mod services;
@@ -33,6 +34,7 @@ mod status;
 
 pub(super) use connection::Door;
 pub(super) use dns::Names;
+pub(super) use listener::Transport;
 
 /// Packets to the other side. It takes the next one when the last has been taken off it.
 pub(super) type Outgoing = mpsc::Sender<Parcel>;

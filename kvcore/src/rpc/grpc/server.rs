@@ -2,21 +2,13 @@
 //! reflection.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
-use std::os::fd::AsRawFd;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use hyper::server::conn::http2::Builder;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::rt::TokioExecutor;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tonic::body::Body;
-use tonic::codegen::{Service as _, http};
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
@@ -24,13 +16,14 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::admission::Gate;
-use super::connection::{Connection, Door, Doorbell};
-use super::connection_limit::Admission;
-use super::keepalive::{PING, PING_ANSWER, Pings};
+use super::connection::{Door, Doorbell};
+use super::keepalive::{PING, PING_ANSWER};
+use super::listener::{Acceptor, LinkOrigin, Transport};
 use super::sending::{Packets, packets};
 use super::services::Plain;
 use super::{HTTP_FRAME, Incoming, Outgoing, PACKET};
 use crate::rpc::gateway::Front;
+use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::message::cluster_server::ClusterServer;
 use crate::rpc::message::kv_server::KvServer;
 use crate::rpc::message::peer_server::{Peer, PeerServer};
@@ -43,18 +36,18 @@ const STREAMS: u32 = 256;
 const HEADERS: u32 = 16 * 1024;
 /// A question about health or about what there is to be called, in bytes.
 const QUESTION: usize = 16 * 1024;
-/// The pause after the system refused to accept, for want of descriptors, say.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Takes each link that comes in.
 pub(in crate::rpc) type Accept =
-    Arc<dyn Fn(Outgoing, Incoming, Door) -> Result<()> + Send + Sync + 'static>;
+    Arc<dyn Fn(Outgoing, Incoming, Door, Result<Origin>) -> Result<()> + Send + Sync + 'static>;
 
 /// Accepts links, and plain calls if there is a front for them, until `stop` says so or its sender is gone. Returns when
 /// the last connection has ended; they end at once when this is dropped.
 pub(in crate::rpc) async fn serve(
     listener: TcpListener,
     window: u32,
+    transport: Arc<Transport>,
+    handler: Option<Arc<dyn Handler>>,
     accept: Accept,
     front: Option<Arc<dyn Front>>,
     stop: watch::Receiver<bool>,
@@ -101,7 +94,7 @@ pub(in crate::rpc) async fn serve(
         .max_frame_size(HTTP_FRAME)
         .max_concurrent_streams(STREAMS)
         .max_header_list_size(HEADERS);
-    let serving = connections(listener, http, gate, stop);
+    let serving = Arc::new(Acceptor { transport, handler, http, gate, stop }).run(listener);
     match reporting {
         None => serving.await,
         Some(reporting) => {
@@ -146,82 +139,10 @@ fn visit(request: Request<()>) -> Result<Request<()>, Status> {
 
 /// As [`visit`], but a health check is answered on an excess connection too, until its handshake timeout closes it.
 fn visit_health(request: Request<()>) -> Result<Request<()>, Status> {
-    drop(request.extensions().get::<Doorbell>().map(Doorbell::visit));
+    if request.extensions().get::<Origin>().is_some() {
+        drop(request.extensions().get::<Doorbell>().map(Doorbell::visit));
+    }
     Ok(request)
-}
-
-/// Serves whoever connects until it is to stop, and then until the last one has gone.
-async fn connections(
-    listener: TcpListener,
-    http: Builder<TokioExecutor>,
-    gate: Gate,
-    stop: watch::Receiver<bool>,
-) {
-    let admission = Admission::new();
-    let mut tasks = JoinSet::new();
-    let mut failing = false;
-    let mut stopped = Box::pin(until(stop.clone()));
-    loop {
-        while tasks.try_join_next().is_some() {}
-        let accepted = tokio::select! {
-            () = &mut stopped => break,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
-            Ok((tcp, _)) => {
-                // A connection too many is closed: its owner is told sooner than in the backlog.
-                let place = admission.admit(tcp.as_raw_fd());
-                if let (Some(place), Ok(())) = (place, tcp.set_nodelay(true)) {
-                    let connection = Connection::new(tcp, place, stop.clone());
-                    tasks.spawn(carry(connection, http.clone(), gate.clone(), stop.clone()));
-                }
-            }
-            Err(error) => {
-                if !std::mem::replace(&mut failing, true) {
-                    tracing::warn!(%error, "cannot accept connections");
-                }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-    drop(listener);
-    while tasks.join_next().await.is_some() {}
-}
-
-/// Waits until it is to stop, or nobody is there any more who could say so.
-async fn until(mut stop: watch::Receiver<bool>) {
-    drop(stop.wait_for(|stop| *stop).await);
-}
-
-/// Serves one connection to its end.
-async fn carry(
-    connection: Connection,
-    mut http: Builder<TokioExecutor>,
-    gate: Gate,
-    stop: watch::Receiver<bool>,
-) {
-    let bell = connection.bell();
-    http.timer(Pings(connection.activity()));
-    let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
-        let mut gate = gate.clone();
-        let mut request = request.map(Body::new);
-        request.extensions_mut().insert(bell.clone());
-        async move {
-            poll_fn(|context| gate.poll_ready(context)).await?;
-            gate.call(request).await
-        }
-    });
-    let mut served = pin!(http.serve_connection(TokioIo::new(connection), service));
-    let ended = tokio::select! {
-        ended = served.as_mut() => ended,
-        () = until(stop) => {
-            served.as_mut().graceful_shutdown();
-            served.await
-        }
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "connection failed");
-    }
 }
 
 struct Service {
@@ -243,10 +164,14 @@ impl Peer for Service {
                 "this connection has already carried a link; open a new connection",
             )
         })?;
+        let origin =
+            request.extensions().get::<LinkOrigin>().map_or(Ok(Origin::default()), |origin| {
+                Result::as_ref(origin).cloned().map_err(Error::again)
+            });
         let incoming = request.into_inner().map_err(|status| lost(&status)).boxed();
         let (outgoing, packets) = packets();
         let encoded = packets.encoded();
-        (self.accept)(outgoing, incoming, door)
+        (self.accept)(outgoing, incoming, door, origin)
             .map_err(|error| Status::unavailable(error.to_string()))?;
         let mut response = Response::new(packets.map(Ok as fn(Packet) -> Result<Packet, Status>));
         response.extensions_mut().insert(encoded);

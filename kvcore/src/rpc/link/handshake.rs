@@ -100,7 +100,7 @@ impl Identity {
         if let Some(address) = &address {
             check_address(address)?;
         }
-        Ok(Caller { node, address, cluster, bulk: theirs.bulk })
+        Ok(Caller { node, address, cluster, bulk: theirs.bulk, ..Caller::default() })
     }
 }
 

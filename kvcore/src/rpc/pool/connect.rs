@@ -8,6 +8,7 @@ use super::incarnations::Rejection;
 use super::slots::Target;
 use super::{Admitted, DIAL, Inner};
 use crate::rpc::grpc::{self, Incoming, Outgoing};
+use crate::rpc::handler::Origin;
 use crate::rpc::link::send_queue::Parcel;
 use crate::rpc::link::{self, Ending, Lifeline, Link, handshake};
 use crate::types::{Error, Kind, Result};
@@ -27,7 +28,8 @@ pub(super) async fn dial(pool: Weak<Inner>, target: Target, address: Arc<str>, l
         pool.incarnations.set_rejection(*node, greeted.as_ref().err().and_then(Rejection::of));
     }
     let is_node = pool.upgrade().is_some_and(|pool| pool.identity.lock().node.is_some());
-    match if is_node { greeted.map_err(unreachable) } else { greeted } {
+    match if is_node { greeted.map_err(|error| denied(&pool, unreachable(error))) } else { greeted }
+    {
         Ok((caller, incoming, outgoing)) => {
             carry(&pool, lifeline, caller, Some(target), incoming, outgoing).await;
         }
@@ -49,6 +51,13 @@ fn unreachable(error: Error) -> Error {
     if Rejection::of(&error).is_some() { error.into_kind(Kind::Unavailable) } else { error }
 }
 
+/// Logs an authentication failure that is not the fault of whoever makes the call, and lets the call be retried.
+fn denied(pool: &Weak<Inner>, error: Error) -> Error {
+    let Some(pool) = pool.upgrade().filter(|_| error.kind().is_denial()) else { return error };
+    pool.warn(&error);
+    error.into_kind(Kind::Unavailable)
+}
+
 async fn greet(
     pool: &Weak<Inner>,
     link: &Link,
@@ -56,13 +65,21 @@ async fn greet(
     address: &str,
 ) -> Result<(Admitted, Incoming, Outgoing)> {
     let upgrade = || pool.upgrade().ok_or_else(|| Ending::closed().error());
-    let (names, window) = upgrade().map(|pool| (pool.names.clone(), pool.window))?;
-    let (mut outgoing, mut incoming) =
-        grpc::client::dial(address, names, window, link.activity().clone()).await?;
+    let (names, window, transport) =
+        upgrade().map(|pool| (pool.names.clone(), pool.window, pool.transport.clone()))?;
+    let dialed =
+        grpc::client::dial(address, names, window, link.activity().clone(), &transport.security)
+            .await;
+    // One member with a bad certificate is no reason to fail a call: another may serve it.
+    let (mut outgoing, mut incoming, principal) = dialed.map_err(|error| match target {
+        Target::Address(_) => error,
+        _ => denied(pool, error.with("address", address)),
+    })?;
     let ours = upgrade()?.hello(matches!(target, Target::Bulk(_)));
     handshake::send(&mut outgoing, ours).await?;
     let theirs = handshake::receive(&mut incoming).await?;
-    let (caller, sequences) = upgrade()?.admit(theirs).map_err(unreachable)?;
+    let (caller, sequences) =
+        upgrade()?.admit(theirs, Origin { principal, ip: None }).map_err(unreachable)?;
     match target {
         Target::Node(node) | Target::Bulk(node) if caller.node != Some(*node) => {
             Err(Error::new(Kind::Unavailable, "another node answers at the address")

@@ -15,6 +15,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use self::connect::{carry, dial};
+use super::http::{self, Monitored};
+use super::security::Security;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -26,7 +28,7 @@ use self::peer::Peer;
 use self::slots::{Route, Slots, Target};
 use super::gateway::Front;
 use super::grpc::{self, Incoming, Outgoing};
-use super::handler::{Caller, Handler};
+use super::handler::{Caller, Handler, Origin};
 use super::link::activity::Activity;
 use super::link::handshake::{self, Identity, Probed};
 use super::link::inbound::{Budgets, Serving};
@@ -65,6 +67,7 @@ pub(super) struct Inner {
     /// What each connection receives before it is read, in bytes.
     window: u32,
     names: grpc::Names,
+    transport: Arc<grpc::Transport>,
     budgets: Budgets,
     runtime: Option<Handle>,
     pub(super) slots: Mutex<Slots>,
@@ -87,7 +90,18 @@ impl Pool {
         limits: &Limits,
         seam: Seam,
     ) -> Pool {
-        Pool(Arc::new_cyclic(|this| Inner {
+        Pool::with_security(identity, handler, limits, seam, Security::default())
+    }
+
+    /// As [`new`](Pool::new), with TLS or other restrictions. The pool reloads the certificates until it is closed.
+    pub fn with_security(
+        identity: Identity,
+        handler: Option<Arc<dyn Handler>>,
+        limits: &Limits,
+        seam: Seam,
+        security: Security,
+    ) -> Pool {
+        let pool = Pool(Arc::new_cyclic(|this| Inner {
             this: Weak::clone(this),
             identity: Mutex::new(identity),
             incarnations: Incarnations::default(),
@@ -98,13 +112,37 @@ impl Pool {
             queue_bytes: limits.inflight_bytes.min(QUEUE_BYTES),
             window: grpc::window(limits.inflight_bytes),
             names: grpc::Names::default(),
+            transport: Arc::new(grpc::Transport::new(security)),
             budgets: Budgets::new(limits.inflight_bytes),
             runtime: Handle::try_current().ok(),
             slots: Mutex::new(Slots::default()),
             linked: watch::Sender::new(BTreeSet::new()),
             stop: watch::Sender::new(false),
             tasks: Mutex::new(Some(JoinSet::new())),
-        }))
+        }));
+        if let Some(tls) = pool.security().tls.clone() {
+            // Fails only outside a runtime, where every call fails too.
+            drop(pool.0.spawn_until_closed(tls.watch()));
+        }
+        pool
+    }
+
+    /// The security settings.
+    pub fn security(&self) -> &Security {
+        &self.0.transport.security
+    }
+
+    /// All open accepted connections, and those without TLS.
+    pub fn connections(&self) -> (usize, usize) {
+        self.0.transport.connections()
+    }
+
+    /// Serves metrics and probes over HTTP until the pool is closed.
+    ///
+    /// # Errors
+    /// `Closed` after [`Pool::close`].
+    pub fn serve_http(&self, listener: TcpListener, node: Arc<dyn Monitored>) -> Result<()> {
+        self.0.spawn_until_closed(http::serve(listener, node))
     }
 
     /// Says which cluster this process belongs to from now on, after joining or founding it. Links
@@ -142,11 +180,12 @@ impl Pool {
     /// `Unavailable` if no node answers within 3 s; `Unsupported` for another protocol.
     pub async fn probe(&self, address: &str) -> Result<Probed> {
         let probe = async {
-            let (mut outgoing, mut incoming) = grpc::client::dial(
+            let (mut outgoing, mut incoming, _) = grpc::client::dial(
                 address,
                 self.0.names.clone(),
                 self.0.window,
                 Activity::default(),
+                self.security(),
             )
             .await?;
             let ours = Hello { probe: true, ..Identity::default().hello(false, 0) };
@@ -212,13 +251,16 @@ impl Pool {
     /// `Closed` after [`Pool::close`].
     pub fn serve(&self, listener: TcpListener, front: Option<Arc<dyn Front>>) -> Result<()> {
         let pool = Weak::clone(&self.0.this);
-        let accept = move |outgoing, incoming, door| match pool.upgrade() {
-            Some(pool) => pool.accept(outgoing, incoming, door),
+        let handler = self.0.handler.lock().clone();
+        let accept = move |outgoing, incoming, door, origin| match pool.upgrade() {
+            Some(pool) => pool.accept(outgoing, incoming, door, origin),
             None => Err(Ending::closed().error()),
         };
         self.0.spawn(grpc::server::serve(
             listener,
             self.0.window,
+            self.0.transport.clone(),
+            handler,
             Arc::new(accept),
             front,
             self.0.stop.subscribe(),
@@ -280,14 +322,35 @@ impl Inner {
         Ok(())
     }
 
+    fn spawn_until_closed(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<()> {
+        let mut stop = self.stop.subscribe();
+        self.spawn(async move {
+            tokio::select! {
+                () = task => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
+        })
+    }
+
+    /// Refuses a handshake that only a node may send, unless a node sent it.
+    fn check_node(&self, origin: Origin) -> Result<Origin> {
+        if origin.principal.may_be_node() {
+            return Ok(origin);
+        }
+        let refusal =
+            Error::new(Kind::PermissionDenied, "connecting as a node needs a node certificate");
+        let Some(handler) = self.handler.lock().clone() else { return Err(refusal) };
+        handler.authenticate(Err(refusal), origin.ip)
+    }
+
     /// Judges a hello. A client without a cluster takes the first that it meets for its own.
-    fn admit(&self, hello: Hello) -> Result<Admitted> {
+    fn admit(&self, hello: Hello, origin: Origin) -> Result<Admitted> {
         let mut identity = self.identity.lock();
         let caller = identity.admit(hello.clone(), self.seam.clock.wall_ms())?;
         if identity.node.is_none() && identity.cluster.is_none() {
             identity.cluster = caller.cluster;
         }
-        Ok((caller, self.incarnations.admit(&hello)?))
+        Ok((Caller { origin, ..caller }, self.incarnations.admit(&hello)?))
     }
 
     fn hello(&self, bulk: bool) -> frame::Body {
@@ -315,6 +378,7 @@ impl Inner {
         mut outgoing: Outgoing,
         mut incoming: Incoming,
         door: grpc::Door,
+        origin: Result<Origin>,
     ) -> Result<()> {
         let pool = Weak::clone(&self.this);
         let lifeline = Lifeline(Link::new(self.queue_bytes, door.activity()));
@@ -323,12 +387,19 @@ impl Inner {
             let Ok(hello) = handshake::receive(&mut incoming).await else { return };
             let Some(inner) = pool.upgrade() else { return };
             let (probe, from_node) = (hello.probe, hello.node != 0);
-            let allowed = if !from_node && !probe { door.check_client() } else { Ok(()) };
-            let admitted = allowed.and_then(|()| inner.admit(hello)).inspect_err(|error| {
-                if !from_node || Rejection::of(error) != Some(Rejection::Opening) {
-                    inner.warn(error);
-                }
+            let allowed = origin.and_then(|origin| match from_node || probe || hello.bulk {
+                true => inner.check_node(origin),
+                false => door.check_client().map(|()| origin),
             });
+            let admitted =
+                allowed.and_then(|origin| inner.admit(hello, origin)).inspect_err(|error| {
+                    // The handler logs denials.
+                    if !error.kind().is_denial()
+                        && (!from_node || Rejection::of(error) != Some(Rejection::Opening))
+                    {
+                        inner.warn(error);
+                    }
+                });
             let answer = match &admitted {
                 Ok((caller, _)) => inner.hello(caller.bulk),
                 Err(error) => frame::Body::Failure(super::convert::failure(error)),

@@ -81,10 +81,15 @@ async fn answers_that_nobody_reads_keep_their_room() {
         let operation = Some(execute::Operation::GetMany(message::GetMany::default()));
         request::Body::from(Execute { operation, ..Execute::default() })
     };
-    let (mut outgoing, mut incoming) =
-        grpc::client::dial(&b.address, grpc::Names::default(), 64 * 1024, Activity::default())
-            .await
-            .unwrap();
+    let (mut outgoing, mut incoming, _) = grpc::client::dial(
+        &b.address,
+        grpc::Names::default(),
+        64 * 1024,
+        Activity::default(),
+        &Security::default(),
+    )
+    .await
+    .unwrap();
     let ours = Identity::default().hello(false, 0);
     handshake::send(&mut outgoing, frame::Body::Hello(ours)).await.unwrap();
     handshake::receive(&mut incoming).await.unwrap();

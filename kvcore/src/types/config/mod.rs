@@ -8,13 +8,16 @@
 mod cluster;
 mod node;
 mod options;
+mod security;
 mod storage;
 mod timers;
 mod tuning;
 
 pub use cluster::{ClusterConfig, Founding};
+pub(crate) use node::listen_address;
 pub use node::{NodeConfig, check_address, weight_milli};
 pub use options::NodeOptions;
+pub use security::{Credentials, TlsConfig};
 pub use storage::StorageConfig;
 pub use timers::Timers;
 pub use tuning::{Retune, Tuning};

@@ -91,13 +91,7 @@ impl NodeConfig {
     /// # Errors
     /// `InvalidArgument` unless it is `IP:port` or `localhost:port`.
     pub fn listen_address(&self) -> Result<SocketAddr> {
-        let text = self.listen.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
-        let text = text.as_deref().unwrap_or(&self.listen);
-        text.parse().map_err(|_| {
-            Error::new(Kind::InvalidArgument, "listen address does not parse")
-                .with("listen", &self.listen)
-                .with("expected", "IP:PORT")
-        })
+        listen_address("listen", &self.listen)
     }
 
     /// The weight in thousandths, as the ring counts it.
@@ -120,6 +114,17 @@ pub fn weight_milli(weight: f64) -> Result<u32> {
             .with("allowed", "0.01 to 100"));
     }
     Ok((weight * 1000.0).round() as u32)
+}
+
+/// Parses the value of an option that names an address to listen on.
+pub(crate) fn listen_address(name: &str, address: &str) -> Result<SocketAddr> {
+    let text = address.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
+    let text = text.as_deref().unwrap_or(address);
+    text.parse().map_err(|_| {
+        Error::new(Kind::InvalidArgument, "listen address does not parse")
+            .with(name, address)
+            .with("expected", "IP:PORT")
+    })
 }
 
 /// Checks that an address is `host:port`: the host may be a name, the port is 1 to 65535.

@@ -3,7 +3,8 @@
 use std::ops::{Deref, DerefMut};
 
 use super::cluster::out_of_range;
-use super::node::NodeConfig;
+use super::node::{NodeConfig, listen_address};
+use super::security::TlsConfig;
 use crate::types::error::Result;
 use crate::types::level::{self, FeatureLevel};
 
@@ -19,6 +20,16 @@ pub struct NodeOptions {
     /// The feature level of a new cluster; a lower one lets older versions join. An existing cluster keeps its own.
     /// Default: the highest that this version supports.
     pub feature_level: Option<FeatureLevel>,
+    /// The TLS files. With TLS, every connection must authenticate. Default: no TLS.
+    pub tls: TlsConfig,
+    /// Also accept and dial plaintext, with full access, while a cluster moves to TLS. Default: false.
+    pub allow_plaintext: bool,
+    /// Accept plaintext connections only from local processes of this OS user. Default: false.
+    pub same_user_only: bool,
+    /// Where to serve `/metrics`, `/livez` and `/readyz`, as `IP:PORT`. Default: nowhere.
+    pub http_listen: Option<String>,
+    /// Do not count or time requests. Default: false.
+    pub disable_request_metrics: bool,
 }
 
 impl NodeOptions {
@@ -28,6 +39,10 @@ impl NodeOptions {
     /// `InvalidArgument` naming the field and its value.
     pub fn validate(&self) -> Result<()> {
         self.config.validate()?;
+        self.http_listen
+            .as_deref()
+            .map(|address| listen_address("http_listen", address))
+            .transpose()?;
         if let Some(level) = self.feature_level.filter(|level| *level > level::SUPPORTED) {
             return Err(out_of_range("feature_level", level, format!("0 to {}", level::SUPPORTED)));
         }

@@ -1,0 +1,110 @@
+//! Changes the access policy, and keeps this node's copy of it current.
+//!
+//! Invariant: a node serves a user only by a policy that was the latest at most `MAX_AGE` ago, as shown by a ReadIndex of
+//! the metadata group. A node that is cut off therefore stops serving users rather than miss a revocation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::ring_status::{json, parse};
+use crate::metadata::Change;
+use crate::node::context::Core;
+use crate::raft::Group;
+use crate::rpc::message;
+use crate::types::{Error, GroupId, Kind, Result, access, level};
+
+const MAX_AGE: Duration = Duration::from_secs(2);
+const PERIOD: Duration = Duration::from_millis(400);
+const RETRY: Duration = Duration::from_millis(50);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Commits a change, then gives the reachable members time to apply it.
+pub(crate) async fn change(
+    core: &Core,
+    request: message::ChangeAccess,
+    timeout: Duration,
+) -> Result<message::AccessChanged> {
+    level::require(core.state().level, level::ACCESS_CONTROL, "managing users")?;
+    let deadline = Instant::now() + timeout;
+    core.decide(
+        &Change::Access { change: parse(&request.json)?, session_key: access::secret()? },
+        timeout,
+    )
+    .await?;
+    let wait = SYNC_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
+    let others = core.routable().into_iter().filter(|node| *node != core.node);
+    let others = futures::future::join_all(
+        others.map(|node| core.pool.node(node).call(message::SyncAccess {}.into(), wait)),
+    );
+    // A member that misses this catches up within `MAX_AGE`.
+    drop(tokio::join!(others, tokio::time::timeout(wait, sync(core))));
+    Ok(message::AccessChanged {})
+}
+
+/// The current users and roles.
+pub(crate) async fn list(core: &Core) -> Result<message::AccessListed> {
+    if core.state().level >= level::ACCESS_CONTROL {
+        sync(core).await?;
+    }
+    Ok(message::AccessListed { json: json(&core.state().policy.list())? })
+}
+
+/// Checks that users may be served by this node's copy of the policy.
+pub(crate) fn check_current(core: &Core) -> Result<()> {
+    let (confirmed, state) = (*core.policy_confirmed.lock(), core.state());
+    let without_users = state.founded() && state.level < level::ACCESS_CONTROL;
+    if without_users
+        || confirmed.is_some_and(|at| at.elapsed() < core.config.timers.for_network(MAX_AGE))
+    {
+        return Ok(());
+    }
+    Err(Error::new(
+        Kind::Unavailable,
+        "the node cannot confirm the access policy with a metadata quorum; run `distkv health` as root",
+    ))
+}
+
+/// Answers a ReadIndex request as the metadata leader.
+pub(crate) async fn read_index(group: &Group) -> Result<u64> {
+    let index = group.read_index().await?;
+    group.tell(index);
+    Ok(index)
+}
+
+/// Waits until this node has applied all metadata that was committed before the call.
+pub(crate) async fn sync(core: &Core) -> Result<()> {
+    let (begun, group) = (Instant::now(), core.metadata.group());
+    let timeout = core.config.timers.for_network(SYNC_TIMEOUT);
+    let index = match group.leader() {
+        Some((replica, node)) if node != core.node => {
+            let request = message::ReadIndex { group: GroupId::Metadata.number(), to: replica.0 };
+            message::ReadIndexed::try_from(
+                core.pool.node(node).call(request.into(), timeout).await?,
+            )?
+            .index
+        }
+        _ => read_index(&group).await?,
+    };
+    group.applied(index, timeout).await?;
+    let mut confirmed = core.policy_confirmed.lock();
+    *confirmed = confirmed.max(Some(begun));
+    Ok(())
+}
+
+/// Confirms the policy regularly on a node with TLS. Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    if !core.config.tls.is_enabled() {
+        return;
+    }
+    loop {
+        let begun = Instant::now();
+        let synced = core.state().level >= level::ACCESS_CONTROL
+            && matches!(
+                tokio::time::timeout(core.config.timers.for_network(MAX_AGE), sync(&core)).await,
+                Ok(Ok(()))
+            );
+        tokio::time::sleep_until(begun + if synced { PERIOD } else { RETRY }).await;
+    }
+}

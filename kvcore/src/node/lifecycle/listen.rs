@@ -1,0 +1,84 @@
+//! Opens a node's ports and loads its certificates. Until the node has started, only probes are answered.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::net::TcpListener;
+
+use crate::node::service::dispatch::Handlers;
+use crate::node::service::gateway::Front;
+use crate::node::storage::identity::Identity;
+use crate::rpc::{self, Certificates, Pool, Security};
+use crate::types::config::{NodeOptions, listen_address};
+use crate::types::{Error, Kind, Result, Seam};
+
+/// A node's open ports.
+pub(super) struct Listening {
+    pub(super) bound: SocketAddr,
+    pub(super) http: Option<SocketAddr>,
+    /// The advertised address.
+    pub(super) address: String,
+    pub(super) pool: Pool,
+    pub(super) handlers: Arc<Handlers>,
+}
+
+pub(super) async fn listen(
+    config: &NodeOptions,
+    identity: &Identity,
+    seam: &Seam,
+) -> Result<Listening> {
+    let (listener, bound) = bind("listen", &config.listen).await?;
+    let (http_listener, http) = match &config.http_listen {
+        Some(address) => Some(bind("http_listen", address).await?).unzip(),
+        None => (None, None),
+    };
+    let address = config.advertise.clone().unwrap_or_else(|| bound.to_string());
+    let security = Security {
+        tls: Certificates::load(&config.tls, Some(&address)).await?,
+        allow_plaintext: config.allow_plaintext,
+        same_user_only: config.same_user_only,
+        token: None,
+    };
+    if security.tls.is_some() && config.allow_plaintext {
+        tracing::warn!(
+            "allow_plaintext gives full access without authentication; remove it once all nodes and clients use TLS"
+        );
+    } else if security.tls.is_none()
+        && !config.same_user_only
+        && !bound.ip().to_canonical().is_loopback()
+    {
+        tracing::warn!(listen = %bound, "listening beyond loopback without TLS: anyone who can reach this port has full access; set tls_dir (--tls-dir)");
+    }
+    let handlers = Arc::new(Handlers::new(config.limits.inflight_bytes)?);
+    let who = rpc::Identity {
+        node: Some(identity.node),
+        cluster: identity.place.as_ref().map(|place| place.cluster),
+        address: address.clone(),
+    };
+    let pool =
+        Pool::with_security(who, Some(handlers.clone()), &config.limits, seam.clone(), security);
+    if config.data_dir.is_some() {
+        pool.incarnations().await_log();
+    }
+    let front =
+        Front::new(handlers.clone(), config.limits.clone(), seam.clone(), handlers.serves());
+    let serving = pool.serve(listener, Some(Arc::new(front))).and_then(|()| {
+        http_listener.map_or(Ok(()), |listener| pool.serve_http(listener, handlers.clone()))
+    });
+    if let Err(error) = serving {
+        pool.close().await;
+        return Err(error);
+    }
+    Ok(Listening { bound, http, address, pool, handlers })
+}
+
+async fn bind(option: &str, address: &str) -> Result<(TcpListener, SocketAddr)> {
+    let unusable = |error: std::io::Error| {
+        Error::new(Kind::InvalidArgument, "cannot listen on the address")
+            .with(option, address)
+            .because(error)
+    };
+    let listener = TcpListener::bind(listen_address(option, address)?).await.map_err(unusable)?;
+    let bound = listener.local_addr().map_err(unusable)?;
+    Ok((listener, bound))
+}

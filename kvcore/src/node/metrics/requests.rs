@@ -1,0 +1,151 @@
+//! Rate, errors and latency of client requests, counted once, at the node that the client contacts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prometheus::{
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry,
+};
+use tokio::time::Instant;
+
+use crate::rpc::message::execute::Operation;
+use crate::rpc::message::request::Body;
+use crate::types::Kind;
+use crate::types::log_limit::LogLimit;
+
+const OPERATIONS: [&str; 9] =
+    ["get", "put", "batch", "delete", "get_many", "scan", "routes", "status", "admin"];
+const BUCKETS: [f64; 16] = [
+    0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
+    5.0, 10.0,
+];
+/// A request that takes this long is logged.
+const SLOW: Duration = Duration::from_millis(500);
+
+/// The request metrics of one node.
+pub(crate) struct Requests {
+    series: Vec<Series>,
+    errors: IntCounterVec,
+    created: Instant,
+    slow: LogLimit<1>,
+}
+
+/// The series of one operation, looked up in advance.
+struct Series {
+    operation: &'static str,
+    requests: IntCounter,
+    keys: IntCounter,
+    seconds: Histogram,
+}
+
+/// A request in flight. It is recorded when dropped.
+pub(crate) struct InFlight {
+    requests: Arc<Requests>,
+    series: usize,
+    keys: usize,
+    begun: Instant,
+    error: Option<Kind>,
+}
+
+impl Requests {
+    pub(super) fn new(registry: &Registry) -> prometheus::Result<Requests> {
+        let counter = |name: &str, help: &str, labels: &[&str]| {
+            let counter = IntCounterVec::new(Opts::new(name, help), labels)?;
+            registry.register(Box::new(counter.clone())).map(|()| counter)
+        };
+        let requests = counter(
+            "distkv_requests_total",
+            "Client requests. Clients send concurrent puts as one batch.",
+            &["operation"],
+        )?;
+        let keys =
+            counter("distkv_request_keys_total", "Keys named in client requests.", &["operation"])?;
+        let errors = counter(
+            "distkv_request_errors_total",
+            "Client requests that failed, retried ones included.",
+            &["operation", "kind"],
+        )?;
+        let options = HistogramOpts::new(
+            "distkv_request_duration_seconds",
+            "Time from receiving a client request to its result.",
+        );
+        let seconds = HistogramVec::new(options.buckets(BUCKETS.into()), &["operation"])?;
+        registry.register(Box::new(seconds.clone()))?;
+        let series = OPERATIONS.into_iter().map(|operation| {
+            // A series that exists from the start lets `rate` see its first increase.
+            for kind in [Kind::Unavailable, Kind::Timeout, Kind::Overloaded] {
+                errors.get_metric_with_label_values(&[operation, kind.name()])?;
+            }
+            Ok(Series {
+                operation,
+                requests: requests.get_metric_with_label_values(&[operation])?,
+                keys: keys.get_metric_with_label_values(&[operation])?,
+                seconds: seconds.get_metric_with_label_values(&[operation])?,
+            })
+        });
+        Ok(Requests {
+            series: series.collect::<prometheus::Result<_>>()?,
+            errors,
+            created: Instant::now(),
+            slow: LogLimit::default(),
+        })
+    }
+
+    /// Starts to time a request, if it is a client's.
+    pub(crate) fn begin(self: &Arc<Self>, operation: &str, request: &Body) -> Option<InFlight> {
+        let series = OPERATIONS.iter().position(|known| *known == operation)?;
+        let keys = match request {
+            Body::Execute(execute) => match &execute.operation {
+                Some(Operation::Batch(batch)) => batch.changes.len(),
+                Some(Operation::GetMany(many)) => many.keys.len(),
+                Some(Operation::Scan(_)) => 0,
+                _ => 1,
+            },
+            _ => 0,
+        };
+        // Without a result, its deadline has passed or its caller has given up.
+        Some(InFlight {
+            requests: self.clone(),
+            series,
+            keys,
+            begun: Instant::now(),
+            error: Some(Kind::Timeout),
+        })
+    }
+}
+
+impl InFlight {
+    pub(crate) fn finish(mut self, error: Option<Kind>) {
+        self.error = error;
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let (all, took) = (&self.requests, self.begun.elapsed());
+        let Some(series) = all.series.get(self.series) else { return };
+        series.requests.inc();
+        series.keys.inc_by(self.keys as u64);
+        series.seconds.observe(took.as_secs_f64());
+        if let Some(kind) = self.error
+            && let Ok(errors) =
+                all.errors.get_metric_with_label_values(&[series.operation, kind.name()])
+        {
+            errors.inc();
+        }
+        if took >= SLOW
+            && let Some(suppressed) = all.slow.admit(all.created.elapsed())
+        {
+            let (duration_ms, outcome) =
+                (took.as_millis() as u64, self.error.map_or("ok", Kind::name));
+            tracing::warn!(
+                operation = series.operation,
+                keys = self.keys,
+                duration_ms,
+                outcome,
+                suppressed,
+                "slow request"
+            );
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Metrics that are read from the node's state at each scrape, and so cost nothing in between.
+
+use std::sync::atomic::Ordering;
+
+use prometheus::{Counter, Gauge, Opts, Registry, Result};
+
+use crate::node::admin::status;
+use crate::node::context::Core;
+use crate::node::health::report;
+use crate::raft::Group;
+
+/// Samples the node. Blocks.
+pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
+    let registry = Registry::new();
+    let add = |options: Opts, value: u64| {
+        let options = options.namespace("distkv");
+        if options.name.ends_with("_total") {
+            let counter = Counter::with_opts(options)?;
+            counter.inc_by(value as f64);
+            return registry.register(Box::new(counter));
+        }
+        let gauge = Gauge::with_opts(options)?;
+        gauge.set(value as f64);
+        registry.register(Box::new(gauge))
+    };
+    add(Opts::new("ready", "Whether the node is ready for traffic."), ready.into())?;
+    let Some(core) = core else { return Ok(registry) };
+    registry.register(Box::new(core.storage.sync_seconds.clone()))?;
+
+    let (status, own, state) = (status::report(core).status, report::own(core), core.state());
+    let info = Opts::new("node_info", "The node's identity and version.");
+    add(
+        info.const_label("node", &status.node)
+            .const_label("cluster_id", &status.cluster)
+            .const_label("version", &status.version),
+        1,
+    )?;
+    let (tls, connections) = (core.pool.security().tls.as_ref(), core.pool.connections());
+    let (expiry, ca_expiry) = tls.map(|tls| tls.expiry()).unwrap_or_default();
+    let count = |number: usize| Some(number as u64);
+    let reachable = core.reachable().iter().filter(|node| state.members.contains_key(node)).count();
+    #[rustfmt::skip]
+    let table = [
+        ("members", count(state.members.len()), "Members of the cluster."),
+        ("members_reachable", count(reachable), "Members that this node is connected to, itself included."),
+        ("feature_level", Some(state.level.into()), "The cluster's feature level."),
+        ("metadata_has_leader", Some(core.metadata.group().has_working_leader().into()), "Whether this node sees a metadata leader."),
+        ("partitions", Some(status.partitions.into()), "Partitions of the cluster."),
+        ("partitions_unavailable", count(status.leaderless), "Partitions for which this node reaches no leader with a quorum."),
+        ("partitions_under_replicated", count(under_replicated(core)), "Partitions with fewer reachable replicas than they should have."),
+        ("replicas", count(status.replicas), "Replicas on this node."),
+        ("replicas_lagging", count(status.lagging), "Replicas of this node that are missing, stopped or behind."),
+        ("replicas_corrupt", count(status.damaged), "Corrupt replicas of this node that await replacement."),
+        ("replica_lag_entries", Some(lag(core)), "The most log entries that a follower of a leader on this node lacks."),
+        ("leaders", count(status.leaders), "Partitions that this node leads."),
+        ("leader_changes_total", Some(core.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
+        ("moves", count(status.moves), "Replica moves in progress in the cluster."),
+        ("snapshot_received_bytes_total", Some(status.snapshot_bytes_received), "Bytes of snapshots received."),
+        ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas."),
+        ("disk_free_bytes", own.room, "Free space for the data directory, without the reserve."),
+        ("disk_full", Some(status.full.into()), "Whether the node refuses writes for lack of disk space."),
+        ("memory_limit_bytes", Some(core.config.storage.memory_limit), "The memory_limit setting."),
+        ("process_resident_memory_bytes", resident_memory(), "Resident memory of the process, the host program included."),
+        ("connections", count(connections.0), "Open incoming connections."),
+        ("plaintext_connections", count(connections.1), "Open incoming connections without TLS."),
+        ("certificate_expiry_timestamp_seconds", expiry, "When the node's certificate chain expires."),
+        ("ca_expiry_timestamp_seconds", ca_expiry, "When the first certificate of the CA bundle expires."),
+        ("tls_reload_failed", tls.map(|tls| tls.reload_failed().into()), "Whether the TLS files on disk were rejected."),
+    ];
+    for (name, value, help) in table {
+        value.map_or(Ok(()), |value| add(Opts::new(name, help), value))?;
+    }
+    Ok(registry)
+}
+
+/// Unlike the status, this does not wait for an unreachable node to be declared dead.
+fn under_replicated(core: &Core) -> usize {
+    let (state, routable) = (core.state(), core.routable());
+    let copies = state.table.iter().map(|(_, placed)| {
+        placed.replicas.iter().filter(|replica| routable.contains(&replica.node)).count()
+    });
+    let wanted = state.replication_factor();
+    copies.filter(|copies| *copies < wanted).count()
+}
+
+fn lag(core: &Core) -> u64 {
+    let worst = |group: &Group| {
+        group.voters().voters.into_iter().filter_map(|voter| group.lag_of(voter)).max()
+    };
+    core.groups_that(Group::leads).iter().filter_map(worst).max().unwrap_or(0)
+}
+
+fn resident_memory() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let kib: u64 = status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()?;
+    kib.checked_mul(1024)
+}

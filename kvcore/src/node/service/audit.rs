@@ -1,0 +1,82 @@
+//! The audit log: administrative actions and denials, under the target `distkv::audit`.
+//!
+//! It never holds a token, a token's hash, a key or a value. Text from callers is escaped and shortened.
+
+use std::net::IpAddr;
+
+use crate::node::admin::ring_status::parse;
+use crate::rpc::message::manage::Action;
+use crate::rpc::message::request::Body;
+use crate::types::access::AccessChange;
+use crate::types::{Error, NodeId};
+
+const TARGET: &str = "distkv::audit";
+const MAX_CHARS: usize = 512;
+
+/// An administrative action in flight. It is logged when dropped, so a caller cannot avoid that by disconnecting.
+pub(super) struct AdminAction {
+    user: String,
+    from: Option<IpAddr>,
+    action: String,
+    outcome: &'static str,
+}
+
+impl AdminAction {
+    pub(super) fn begin(user: String, from: Option<IpAddr>, request: &Body) -> AdminAction {
+        AdminAction {
+            user,
+            from,
+            action: describe(request).chars().take(MAX_CHARS).collect(),
+            outcome: "unknown",
+        }
+    }
+
+    pub(super) fn finish(mut self, error: Option<&Error>) {
+        self.outcome = error.map_or("ok", |error| error.kind().name());
+    }
+}
+
+impl Drop for AdminAction {
+    fn drop(&mut self) {
+        let from = self.from.map(tracing::field::display);
+        tracing::info!(target: TARGET, user = self.user, from, action = %self.action, outcome = self.outcome, "admin action");
+    }
+}
+
+fn describe(request: &Body) -> String {
+    match request {
+        Body::Manage(manage) => match &manage.action {
+            Some(Action::Leave(leave)) => format!("Leave {{ node: {} }}", NodeId(leave.node)),
+            Some(Action::Remove(remove)) => {
+                format!("Remove {{ node: {}, force: {} }}", NodeId(remove.node), remove.force)
+            }
+            Some(Action::Transfer(to)) => {
+                format!("Transfer {{ partition: {}, node: {} }}", to.partition, NodeId(to.node))
+            }
+            Some(Action::Tune(tune)) => format!("{tune:?}"),
+            None => "unknown".into(),
+        },
+        Body::ChangeAccess(change) => match parse(&change.json) {
+            Ok(AccessChange::AddToken { user, id, .. }) => {
+                format!("AddToken {{ user: {user:?}, id: {id:?} }}")
+            }
+            Ok(AccessChange::GrantPrefix { role, prefix, permission }) => format!(
+                "GrantPrefix {{ role: {role:?}, permission: {permission}, prefix: \"{}\" }}",
+                prefix.escape_ascii()
+            ),
+            Ok(AccessChange::RevokePrefix { role, prefix }) => {
+                format!("RevokePrefix {{ role: {role:?}, prefix: \"{}\" }}", prefix.escape_ascii())
+            }
+            Ok(other) => format!("{other:?}"),
+            Err(_) => "unknown".into(),
+        },
+        Body::Upgrade(_) => "FinalizeUpgrade".into(),
+        _ => "unknown".into(),
+    }
+}
+
+/// Logs a denial. `suppressed` counts those that the rate limit left out before it.
+pub(super) fn denied(from: Option<IpAddr>, operation: &str, error: &Error, suppressed: u64) {
+    let from = from.map(tracing::field::display);
+    tracing::warn!(target: TARGET, from, operation, kind = %error.kind(), reason = error.to_string(), suppressed, "access denied");
+}

@@ -1,0 +1,190 @@
+//! Accepts connections and authenticates every HTTP/2 request on them, before any service sees it.
+//!
+//! Only gRPC health checks are answered without credentials. Until it has authenticated, a connection is limited in time
+//! and bytes (`connection`), and the oldest is closed when there are too many, so they cannot lock out a real caller.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::server::conn::http2::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tonic::body::Body;
+use tonic::codegen::{Service as _, http};
+
+use super::admission::Gate;
+use super::connection::Connection;
+use super::connection_limit::Admission;
+use super::keepalive::Pings;
+use super::status::status;
+use crate::rpc::handler::{Handler, Origin};
+use crate::rpc::security::{Remote, Security};
+use crate::types::Result;
+use crate::types::access::Principal;
+
+/// The pause after the system refused to accept, for want of descriptors, say.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Connections that have yet to authenticate.
+const UNAUTHENTICATED: usize = 256;
+/// How long calls in flight may take to finish on a connection that is being closed.
+const DRAIN: Duration = Duration::from_millis(500);
+
+/// The security settings of a process, and counts of the connections that it has accepted.
+#[derive(Default)]
+pub(in crate::rpc) struct Transport {
+    pub(in crate::rpc) security: Security,
+    /// Each connection holds a clone.
+    all: Arc<()>,
+    plaintext: Arc<()>,
+}
+
+impl Transport {
+    pub(in crate::rpc) fn new(security: Security) -> Transport {
+        Transport { security, ..Transport::default() }
+    }
+
+    /// All open connections, and those without TLS.
+    pub(in crate::rpc) fn connections(&self) -> (usize, usize) {
+        (Arc::strong_count(&self.all) - 1, Arc::strong_count(&self.plaintext) - 1)
+    }
+}
+
+/// Who opens a link. A refusal is sent in the link's handshake, where clients of every version understand it.
+pub(super) type LinkOrigin = Arc<Result<Origin>>;
+
+/// What all connections of a listener share.
+pub(super) struct Acceptor {
+    pub(super) transport: Arc<Transport>,
+    pub(super) handler: Option<Arc<dyn Handler>>,
+    pub(super) http: Builder<TokioExecutor>,
+    pub(super) gate: Gate,
+    pub(super) stop: watch::Receiver<bool>,
+}
+
+impl Acceptor {
+    /// Accepts connections until it is stopped, then waits for them to end.
+    pub(super) async fn run(self: Arc<Self>, listener: TcpListener) {
+        let (admission, restricted) = (Admission::new(), self.transport.security.is_restricted());
+        let (mut tasks, mut pending, mut failing) = (JoinSet::new(), VecDeque::new(), false);
+        loop {
+            while tasks.try_join_next().is_some() {}
+            let accepted = tokio::select! {
+                () = self.stopped() => break,
+                accepted = listener.accept() => accepted,
+            };
+            let (tcp, peer) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    if !std::mem::replace(&mut failing, true) {
+                        tracing::warn!(%error, "cannot accept connections");
+                    }
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            // Closing an excess connection tells its owner sooner than leaving it in the backlog.
+            let (Some(slot), Ok(()), Ok(local)) =
+                (admission.admit(tcp.as_raw_fd()), tcp.set_nodelay(true), tcp.local_addr())
+            else {
+                continue;
+            };
+            let (connection, this) =
+                (Connection::new(tcp, slot, restricted, self.stop.clone()), self.clone());
+            let authenticated = connection.authenticated();
+            let task = tasks.spawn(async move {
+                if let Err(error) = this.serve(connection, local, peer).await {
+                    tracing::debug!(%error, %peer, "connection failed");
+                }
+            });
+            if restricted {
+                pending.push_back((task, authenticated));
+                pending.retain(|(task, authenticated)| !task.is_finished() && !authenticated());
+                if pending.len() > UNAUTHENTICATED
+                    && let Some((oldest, _)) = pending.pop_front()
+                {
+                    oldest.abort();
+                }
+                // Lets the handshakes in progress advance before more connections displace them.
+                tokio::task::yield_now().await;
+            }
+        }
+        drop(listener);
+        while tasks.join_next().await.is_some() {}
+    }
+
+    async fn stopped(&self) {
+        drop(self.stop.clone().wait_for(|stop| *stop).await);
+    }
+
+    async fn serve(
+        &self,
+        mut connection: Connection,
+        local: SocketAddr,
+        peer: SocketAddr,
+    ) -> io::Result<()> {
+        let (security, _counted) = (&self.transport.security, self.transport.all.clone());
+        let (bell, mut http) = (connection.bell(), self.http.clone());
+        http.timer(Pings(connection.activity()));
+        let first_byte = if security.tls.is_some() { connection.first_byte().await? } else { 0 };
+        let (stream, remote) = security.accept(connection, first_byte, local, peer).await?;
+        let _plaintext = (!remote.is_encrypted()).then(|| self.transport.plaintext.clone());
+        let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
+            let (mut gate, mut request) = (self.gate.clone(), request.map(Body::new));
+            request.extensions_mut().insert(bell.clone());
+            let authenticated = self.authenticate(&remote, peer.ip(), &mut request);
+            async move {
+                if let Err(error) = authenticated {
+                    return Ok(status(&error).into_http());
+                }
+                poll_fn(|context| gate.poll_ready(context)).await?;
+                gate.call(request).await
+            }
+        });
+        let mut served = pin!(http.serve_connection(TokioIo::new(stream), service));
+        let closing = async {
+            tokio::select! {
+                () = self.stopped() => {}
+                () = remote.invalidated() => {}
+            }
+        };
+        tokio::select! {
+            ended = served.as_mut() => return ended.map_err(io::Error::other),
+            () = closing => served.as_mut().graceful_shutdown(),
+        }
+        tokio::time::timeout(DRAIN, served).await?.map_err(io::Error::other)
+    }
+
+    /// Attaches its origin to a request.
+    fn authenticate(
+        &self,
+        remote: &Remote,
+        ip: IpAddr,
+        request: &mut http::Request<Body>,
+    ) -> Result<()> {
+        let header = request.headers().get(http::header::AUTHORIZATION);
+        let principal = remote.principal(header.map(http::HeaderValue::as_bytes));
+        let health = request.uri().path().starts_with("/grpc.health.v1.Health/");
+        if health && matches!(principal, Err(_) | Ok(Principal::Anonymous)) {
+            return Ok(());
+        }
+        let origin = match &self.handler {
+            Some(handler) => handler.authenticate(principal, Some(ip)),
+            None => principal.map(|principal| Origin { principal, ip: Some(ip) }),
+        };
+        if request.uri().path() == "/distkv.v1.Peer/Link" {
+            request.extensions_mut().insert(LinkOrigin::new(origin));
+        } else if !health || origin.is_ok() {
+            request.extensions_mut().insert(origin?);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,89 @@
+//! The HTTP/1 listener for `/metrics`, `/livez` and `/readyz`. Connections are bounded in number, time and memory.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper::{Method, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpListener;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::types::Result;
+
+/// Beyond this many connections the oldest is closed, so idle ones cannot block a probe.
+const CONNECTIONS: usize = 32;
+const TIMEOUT: Duration = Duration::from_secs(10);
+const BUFFER_BYTES: usize = 16 * 1024;
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// What the listener reports on.
+pub trait Monitored: Send + Sync + 'static {
+    /// Whether the node is starting or running.
+    fn is_live(&self) -> bool;
+    /// Whether it should get traffic.
+    fn is_ready(&self) -> bool;
+    /// Its metrics, in the Prometheus text format.
+    fn metrics(&self) -> BoxFuture<'static, Result<String>>;
+}
+
+/// Serves until it is dropped.
+pub(super) async fn serve(listener: TcpListener, node: Arc<dyn Monitored>) {
+    let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
+    loop {
+        let Ok((tcp, _)) = listener.accept().await else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        while tasks.try_join_next().is_some() {}
+        open.retain(|task| !task.is_finished());
+        if open.len() >= CONNECTIONS
+            && let Some(oldest) = open.pop_front()
+        {
+            oldest.abort();
+            tokio::task::yield_now().await;
+        }
+        let node = node.clone();
+        let service = service_fn(move |request| {
+            let (node, (head, _)) = (node.clone(), request.into_parts());
+            async move {
+                Ok::<_, Infallible>(respond(node.as_ref(), &head.method, head.uri.path()).await)
+            }
+        });
+        let connection = Builder::new()
+            .keep_alive(false)
+            .max_buf_size(BUFFER_BYTES)
+            .serve_connection(TokioIo::new(tcp), service);
+        open.push_back(tasks.spawn(tokio::time::timeout(TIMEOUT, connection)));
+    }
+}
+
+async fn respond(node: &dyn Monitored, method: &Method, path: &str) -> Response<String> {
+    let probe = |passed, problem: &str| match passed {
+        true => (StatusCode::OK, "ok\n".into()),
+        false => (StatusCode::SERVICE_UNAVAILABLE, problem.into()),
+    };
+    let (status, body) = match path {
+        _ if ![Method::GET, Method::HEAD].contains(method) => {
+            (StatusCode::METHOD_NOT_ALLOWED, "use GET\n".into())
+        }
+        "/livez" => probe(node.is_live(), "the node has stopped; see its log\n"),
+        "/readyz" => probe(node.is_ready(), "the node is not ready; run `distkv health`\n"),
+        "/metrics" => match node.metrics().await {
+            Ok(text) => (StatusCode::OK, text),
+            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
+        },
+        _ => (StatusCode::NOT_FOUND, "the paths are /metrics, /livez and /readyz\n".into()),
+    };
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    response
+}

@@ -1,0 +1,262 @@
+//! Loads the PEM files and reloads them when they change.
+//!
+//! The files replace those in use only as a set that works: the key matches, the chain is valid under the CA bundle, and
+//! a node's certificate names its advertised host. They may therefore be replaced one by one, in any order.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio_rustls::rustls::client::danger::ServerCertVerifier;
+use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
+
+use super::server_name;
+use super::verifier::{Verifier, expiry};
+use crate::types::access::Principal;
+use crate::types::config::TlsConfig;
+use crate::types::{Error, Kind, Result};
+
+const POLL: Duration = Duration::from_secs(1);
+/// The longest time between two checks of an open connection, in case the wall clock is set.
+const RECHECK_SECONDS: u64 = 600;
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
+
+/// The certificates of one node or client.
+pub struct Certificates {
+    files: Files,
+    current: watch::Sender<Arc<Loaded>>,
+    reload_failed: AtomicBool,
+}
+
+struct Files {
+    ca: PathBuf,
+    /// The certificate and its key.
+    own: Option<(PathBuf, PathBuf)>,
+    /// A node's advertised host.
+    host: Option<ServerName<'static>>,
+}
+
+/// The contents of the CA bundle, the certificate and the key.
+type Contents = [Vec<u8>; 3];
+
+/// One version of the files.
+pub(super) struct Loaded {
+    pub(super) client: Arc<ClientConfig>,
+    pub(super) server: Option<Arc<ServerConfig>>,
+    pub(super) verifier: Arc<Verifier>,
+    contents: Contents,
+    chain: Vec<CertificateDer<'static>>,
+    ca_expiry: Option<u64>,
+}
+
+impl Certificates {
+    /// Loads the files of a client, or of the node at `address`. `None` if TLS is off.
+    ///
+    /// # Errors
+    /// `InvalidArgument` naming the file and its problem.
+    pub async fn load(
+        config: &TlsConfig,
+        address: Option<&str>,
+    ) -> Result<Option<Arc<Certificates>>> {
+        if !config.is_enabled() {
+            return Ok(None);
+        }
+        let (config, host) = (config.clone(), address.map(server_name).transpose()?);
+        let loaded = tokio::task::spawn_blocking(move || {
+            let files = Files::of(config, host)?;
+            let current = watch::Sender::new(Arc::new(files.parse(files.read()?)?));
+            Ok(Some(Arc::new(Certificates {
+                files,
+                current,
+                reload_failed: AtomicBool::new(false),
+            })))
+        });
+        loaded.await.map_err(|error| {
+            Error::internal("loading the TLS files was interrupted").because(error)
+        })?
+    }
+
+    /// When the own chain and the first of the trusted CAs expire, in seconds since 1970.
+    pub fn expiry(&self) -> (Option<u64>, Option<u64>) {
+        let current = self.current();
+        (current.chain.iter().filter_map(expiry).min(), current.ca_expiry)
+    }
+
+    /// Whether the files on disk were rejected, so that older ones are in use.
+    pub fn reload_failed(&self) -> bool {
+        self.reload_failed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn current(&self) -> Arc<Loaded> {
+        self.current.borrow().clone()
+    }
+
+    /// Returns when a peer's chain is no longer valid.
+    pub(super) async fn invalidated(&self, chain: &[CertificateDer<'_>]) {
+        let mut changes = self.current.subscribe();
+        while self.current().verifier.identify(chain).is_ok() {
+            let left = chain
+                .iter()
+                .filter_map(|link| expiry(link)?.checked_sub(UnixTime::now().as_secs()))
+                .min();
+            let wait = Duration::from_secs(left.unwrap_or(0).clamp(1, RECHECK_SECONDS));
+            drop(tokio::time::timeout(wait, changes.changed()).await);
+        }
+    }
+
+    /// Polls the files until it is dropped.
+    pub(in crate::rpc) async fn watch(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(POLL).await;
+            let this = self.clone();
+            let Ok(reloaded) = tokio::task::spawn_blocking(move || this.reload()).await else {
+                continue;
+            };
+            if let (false, Err(error)) =
+                (self.reload_failed.swap(reloaded.is_err(), Ordering::Relaxed), reloaded)
+            {
+                tracing::warn!(%error, "the changed TLS files were rejected; the previous ones stay in use");
+            }
+        }
+    }
+
+    fn reload(&self) -> Result<()> {
+        let contents = self.files.read()?;
+        if contents != self.current().contents {
+            let loaded = self.files.parse(contents)?;
+            loaded.verifier.identify(&loaded.chain)?;
+            self.current.send_replace(Arc::new(loaded));
+            tracing::info!("reloaded the TLS files");
+        }
+        Ok(())
+    }
+}
+
+impl Files {
+    fn of(config: TlsConfig, host: Option<ServerName<'static>>) -> Result<Files> {
+        let in_dir = |name| config.dir.as_ref().map(|dir| dir.join(name));
+        let incomplete = |what| {
+            Error::new(
+                Kind::InvalidArgument,
+                format!("the TLS settings are incomplete; set tls_dir, or {what}"),
+            )
+        };
+        let ca = config.ca.or(in_dir("ca.crt")).ok_or_else(|| incomplete("tls_ca"))?;
+        let optional = host.is_none() && config.cert.is_none() && config.key.is_none();
+        let own = config.cert.or(in_dir("tls.crt")).zip(config.key.or(in_dir("tls.key")));
+        let own = match optional {
+            true => own.filter(|(cert, key)| cert.exists() || key.exists()),
+            false => Some(own.ok_or_else(|| incomplete("both tls_cert and tls_key"))?),
+        };
+        Ok(Files { ca, own, host })
+    }
+
+    fn read(&self) -> Result<Contents> {
+        Ok(match &self.own {
+            Some((cert, key)) => [read(&self.ca)?, read(cert)?, read(key)?],
+            None => [read(&self.ca)?, Vec::new(), Vec::new()],
+        })
+    }
+
+    fn parse(&self, contents: Contents) -> Result<Loaded> {
+        let [ca_pem, cert_pem, key_pem] = &contents;
+        let provider = Arc::new(crypto::ring::default_provider());
+        let (authorities, mut roots) = (certificates(&self.ca, ca_pem)?, RootCertStore::empty());
+        let ca_expiry = authorities.iter().filter_map(expiry).min();
+        const BAD_CA: &str = "the CA bundle holds an unusable certificate";
+        authorities.into_iter().try_for_each(|ca| roots.add(ca)).map_err(bad(&self.ca, BAD_CA))?;
+        let roots = Arc::new(roots);
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
+        let verifier = Arc::new(Verifier(clients.build().map_err(bad(&self.ca, BAD_CA))?));
+        let servers = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
+            .build()
+            .map_err(bad(&self.ca, BAD_CA))?;
+        let unsupported = |error| Error::internal("TLS cannot be set up").because(error);
+        let client = ClientConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()
+            .map_err(unsupported)?
+            .with_webpki_verifier(servers.clone());
+
+        let (mut chain, mut server) = (Vec::new(), None);
+        let mut client = match &self.own {
+            None => client.with_no_client_auth(),
+            Some((cert_file, key_file)) => {
+                chain = certificates(cert_file, cert_pem)?;
+                // Without the cause, which may quote the file.
+                let key = PrivateKeyDer::from_pem_slice(without_bom(key_pem)).map_err(|_| invalid(key_file, "the file holds no unencrypted PEM private key; convert it with `openssl pkey`"))?;
+                const BAD_PAIR: &str = "the certificate must be X.509 v3 and match its key (RSA of 2048 bits or more, P-256, P-384 or Ed25519)";
+                if let Some((host, (leaf, rest))) = self.host.as_ref().zip(chain.split_first()) {
+                    servers.verify_server_cert(leaf, rest, host, &[], UnixTime::now()).map_err(bad(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host; see `distkv certs node`"))?;
+                    if verifier
+                        .identify(&chain)
+                        .map_err(bad(cert_file, "peers would refuse this node"))?
+                        != Principal::Node
+                    {
+                        return Err(invalid(
+                            cert_file,
+                            "this is not a node certificate; its subject needs CN=node or OU=distkv-node",
+                        ));
+                    }
+                    let builder = ServerConfig::builder_with_provider(provider)
+                        .with_safe_default_protocol_versions()
+                        .map_err(unsupported)?;
+                    let mut config = builder
+                        .with_client_cert_verifier(verifier.clone())
+                        .with_single_cert(chain.clone(), key.clone_key())
+                        .map_err(bad(cert_file, BAD_PAIR))?;
+                    config.alpn_protocols = vec![b"h2".to_vec()];
+                    // A resumed session would keep a certificate that has been replaced.
+                    config.session_storage = Arc::new(NoServerSessionStorage {});
+                    server = Some(Arc::new(config));
+                }
+                client
+                    .with_client_auth_cert(chain.clone(), key)
+                    .map_err(bad(cert_file, BAD_PAIR))?
+            }
+        };
+        client.alpn_protocols = vec![b"h2".to_vec()];
+        client.resumption = Resumption::disabled();
+        Ok(Loaded { client: Arc::new(client), server, verifier, contents, chain, ca_expiry })
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let read =
+        path.metadata().and_then(|found| match found.is_file() && found.len() <= MAX_FILE_BYTES {
+            true => File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes),
+            false => Err(io::Error::other("it must be a regular file of at most 1 MiB")),
+        });
+    read.map_err(bad(path, "cannot read the TLS file"))?;
+    Ok(bytes)
+}
+
+fn without_bom(pem: &[u8]) -> &[u8] {
+    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
+}
+
+fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_bom(pem)).collect();
+    parsed.ok().filter(|found| !found.is_empty()).ok_or_else(|| {
+        invalid(path, "the file must hold complete PEM certificates (BEGIN CERTIFICATE), in UTF-8")
+    })
+}
+
+fn invalid(path: &Path, problem: &str) -> Error {
+    Error::new(Kind::InvalidArgument, problem).with("file", path.display())
+}
+
+fn bad<E: std::error::Error + Send + Sync + 'static>(
+    path: &Path,
+    problem: &str,
+) -> impl FnOnce(E) -> Error {
+    move |cause| invalid(path, problem).because(cause)
+}

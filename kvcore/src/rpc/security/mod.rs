@@ -1,0 +1,184 @@
+//! Transport security: establishes who is on the other side of a connection. What they may do is decided by the node.
+//!
+//! - `certificates` loads and reloads the PEM files; `verifier` checks a peer's chain against them.
+//! - `os_user` finds the owner of a loopback connection.
+//!
+//! Invariants: the server of a TLS connection has a node certificate for the dialed host; a token is neither sent nor
+//! accepted without TLS; a connection ends once its peer's certificate expires or its CA is no longer trusted.
+
+mod certificates;
+mod os_user;
+mod verifier;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
+
+pub use self::certificates::Certificates;
+use crate::types::access::{Principal, TokenHash};
+use crate::types::{Error, Kind, Result};
+
+/// The first byte of a TLS handshake. An HTTP/2 preface starts with `P`.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// The security settings of a process. The default is plaintext.
+#[derive(Clone, Default)]
+pub struct Security {
+    /// The certificates, if TLS is on.
+    pub tls: Option<Arc<Certificates>>,
+    /// Whether plaintext is accepted and dialed although TLS is on.
+    pub allow_plaintext: bool,
+    /// Whether plaintext is accepted only from this process's OS user.
+    pub same_user_only: bool,
+    /// A client's token.
+    pub token: Option<Arc<str>>,
+}
+
+/// A plaintext or TLS stream.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
+
+/// The other side of a connection.
+pub(super) struct Remote {
+    principal: Result<Principal>,
+    /// For a TLS connection: our certificates, and the peer's chain.
+    tls: Option<(Arc<Certificates>, Vec<CertificateDer<'static>>)>,
+}
+
+impl Security {
+    /// Whether callers have to authenticate.
+    pub(super) fn is_restricted(&self) -> bool {
+        self.tls.is_some() || self.same_user_only
+    }
+
+    /// Identifies the client of an accepted connection. One that fails is served all the same, with refusals that say why.
+    pub(super) async fn accept(
+        &self,
+        stream: impl Stream,
+        first_byte: u8,
+        local: SocketAddr,
+        peer: SocketAddr,
+    ) -> io::Result<(Box<dyn Stream>, Remote)> {
+        let principal = match &self.tls {
+            Some(tls) if first_byte == TLS_HANDSHAKE => {
+                let config = tls.current().server.clone().ok_or(io::ErrorKind::Unsupported)?;
+                let stream = TlsAcceptor::from(config).accept(stream).await?;
+                let remote = Remote::of(tls, stream.get_ref().1);
+                return Ok((Box::new(stream), remote));
+            }
+            Some(_) if !self.allow_plaintext => {
+                Err(unauthenticated("the node requires TLS; connect with tls_dir (--tls-dir)"))
+            }
+            _ if self.same_user_only && !os_user::is_same(local, peer).await => Err(Error::new(
+                Kind::PermissionDenied,
+                "this store serves only the OS user that opened it; open it with `listen` to share it",
+            )),
+            _ => Ok(Principal::Trusted),
+        };
+        Ok((Box::new(stream), Remote { principal, tls: None }))
+    }
+
+    /// Secures a connection to a node. `connect` is called again to fall back to plaintext, where that is allowed.
+    pub(super) async fn connect<S: Stream, F: Future<Output = Result<S>>>(
+        &self,
+        address: &str,
+        mut connect: impl FnMut() -> F,
+    ) -> Result<(Box<dyn Stream>, Remote)> {
+        if let Some(tls) = &self.tls {
+            let connector = TlsConnector::from(tls.current().client.clone());
+            let error = match connector.connect(server_name(address)?, connect().await?).await {
+                Ok(stream) => {
+                    let remote = Remote::of(tls, stream.get_ref().1);
+                    if remote.principal(None)? != Principal::Node {
+                        return Err(unauthenticated(
+                            "the server's certificate is not a node certificate",
+                        ));
+                    }
+                    return Ok((Box::new(stream), remote));
+                }
+                Err(error) => error,
+            };
+            if let Some(rustls::Error::InvalidCertificate(_)) =
+                error.get_ref().and_then(|cause| cause.downcast_ref())
+            {
+                return Err(unauthenticated(
+                    "the node's certificate was rejected; check the CA bundle and the host name",
+                )
+                .because(error));
+            }
+            if !self.allow_plaintext {
+                return Err(Error::new(
+                    Kind::Unavailable,
+                    "the TLS handshake failed; check that the node uses TLS",
+                )
+                .because(error));
+            }
+        }
+        Ok((Box::new(connect().await?), Remote { principal: Ok(Principal::Trusted), tls: None }))
+    }
+}
+
+impl Remote {
+    fn of(tls: &Arc<Certificates>, connection: &rustls::CommonState) -> Remote {
+        let chain = connection.peer_certificates().unwrap_or_default().to_vec();
+        Remote {
+            principal: tls.current().verifier.identify(&chain),
+            tls: Some((tls.clone(), chain)),
+        }
+    }
+
+    /// Whether the connection uses TLS.
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Who makes a request that has this `authorization` header.
+    pub(super) fn principal(&self, authorization: Option<&[u8]>) -> Result<Principal> {
+        let principal = self.principal.as_ref().map_err(Error::again)?;
+        let Some(header) = authorization else { return Ok(principal.clone()) };
+        if !self.is_encrypted() {
+            // Other values are ignored here, since a proxy in front of a plaintext node may have its own.
+            let is_token =
+                header.get("bearer ".len()..).is_some_and(|token| token.starts_with(b"dkv_"));
+            return if is_token {
+                Err(unauthenticated("tokens are accepted only over TLS"))
+            } else {
+                Ok(principal.clone())
+            };
+        }
+        match header.split_at_checked("bearer ".len()) {
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case(b"bearer ") => {
+                Ok(Principal::Token(TokenHash::of(token.trim_ascii())))
+            }
+            _ => Err(unauthenticated("the authorization header must be `Bearer TOKEN`")),
+        }
+    }
+
+    /// Returns when a certificate that was valid at the handshake no longer is.
+    pub(super) async fn invalidated(&self) {
+        match &self.tls {
+            Some((tls, chain)) if self.principal.is_ok() && !chain.is_empty() => {
+                tls.invalidated(chain).await
+            }
+            _ => std::future::pending().await,
+        }
+    }
+}
+
+/// The host of `host:port`, as certificates name it.
+fn server_name(address: &str) -> Result<ServerName<'static>> {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    ServerName::try_from(host.to_owned()).map_err(|_| {
+        Error::new(Kind::InvalidArgument, "TLS needs a valid host name or IP address")
+            .with("address", address)
+    })
+}
+
+fn unauthenticated(message: &str) -> Error {
+    Error::new(Kind::Unauthenticated, message)
+}

@@ -1,0 +1,39 @@
+//! Finds the OS user of a local TCP client in the kernel's socket tables. Whatever cannot be found is refused.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::net::{IpAddr, SocketAddr};
+
+use tokio::sync::Semaphore;
+
+/// Reading a table takes milliseconds, so few threads do it at once.
+static LOOKUPS: Semaphore = Semaphore::const_new(2);
+
+/// Whether the socket that connected from `peer` to `local` belongs to this process's user.
+pub(super) async fn is_same(local: SocketAddr, peer: SocketAddr) -> bool {
+    let permit = LOOKUPS.acquire().await;
+    let found = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        // A table is not read atomically and may skip a row.
+        (0..3).find_map(|_| owner("tcp", local, peer).or_else(|| owner("tcp6", local, peer)))
+    });
+    found.await.is_ok_and(|owner| owner == Some(rustix::process::geteuid().as_raw()))
+}
+
+fn owner(table: &str, local: SocketAddr, peer: SocketAddr) -> Option<u32> {
+    let column = |address: SocketAddr| {
+        let octets = match address.ip().to_canonical() {
+            IpAddr::V4(ip) if table == "tcp" => ip.octets().to_vec(),
+            IpAddr::V4(ip) => ip.to_ipv6_mapped().octets().to_vec(),
+            IpAddr::V6(ip) => ip.octets().to_vec(),
+        };
+        let words =
+            octets.as_chunks().0.iter().map(|word| format!("{:08X}", u32::from_ne_bytes(*word)));
+        format!("{}:{:04X}", words.collect::<String>(), address.port())
+    };
+    // Only state 01, established: a socket that was closed is listed under user 0.
+    let wanted = format!(" {} {} 01 ", column(peer), column(local));
+    let rows = BufReader::new(File::open(format!("/proc/self/net/{table}")).ok()?).lines();
+    let row = rows.map_while(Result::ok).find(|row| row.contains(&wanted))?;
+    row.split_whitespace().nth(7)?.parse().ok()
+}

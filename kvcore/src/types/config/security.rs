@@ -1,0 +1,80 @@
+//! TLS files and client credentials.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use crate::types::error::{Error, Kind, Result};
+
+/// The PEM files of a node or client. TLS is on if any field is set. Changed files are reloaded within 2 s.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TlsConfig {
+    /// A directory with `ca.crt`, `tls.crt` and `tls.key`. The other fields override its files.
+    pub dir: Option<PathBuf>,
+    /// The trusted CA certificates.
+    pub ca: Option<PathBuf>,
+    /// The own certificate, followed by any intermediates. A client with a token needs none.
+    pub cert: Option<PathBuf>,
+    /// Its private key, unencrypted.
+    pub key: Option<PathBuf>,
+}
+
+impl TlsConfig {
+    /// Uses the three files in a directory.
+    pub fn in_dir(dir: impl Into<PathBuf>) -> TlsConfig {
+        TlsConfig { dir: Some(dir.into()), ..TlsConfig::default() }
+    }
+
+    /// Whether TLS is on.
+    pub fn is_enabled(&self) -> bool {
+        *self != TlsConfig::default()
+    }
+
+    /// Makes the paths independent of the working directory. Symbolic links stay, since rotation may replace them.
+    pub(crate) fn make_absolute(&mut self) {
+        for path in
+            [&mut self.dir, &mut self.ca, &mut self.cert, &mut self.key].into_iter().flatten()
+        {
+            if let Ok(absolute) = std::path::absolute(&*path) {
+                *path = absolute;
+            }
+        }
+    }
+}
+
+/// How a thin client authenticates. The default is plaintext without authentication.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Credentials {
+    /// The TLS files.
+    pub tls: TlsConfig,
+    /// A user's token. It takes precedence over the certificate's identity.
+    pub token: Option<String>,
+}
+
+impl Credentials {
+    pub(crate) fn validate(&self) -> Result<()> {
+        let Some(token) = &self.token else { return Ok(()) };
+        if !self.tls.is_enabled() {
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "a token is only sent over TLS; set tls_ca or tls_dir",
+            ));
+        }
+        if !(1..=256).contains(&token.trim().len())
+            || !token.trim().bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "the token is malformed; use the output of `distkv token create`",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").field("tls", &self.tls).finish_non_exhaustive()
+    }
+}
