@@ -20,6 +20,7 @@ mod callbacks;
 mod client;
 #[allow(unsafe_code)]
 mod fork;
+mod logs;
 mod node;
 mod op;
 mod options;
@@ -32,6 +33,7 @@ mod update;
 
 pub use client::{Changed, Client, Entry};
 pub use fork::Process;
+pub use logs::{LogLevel, LogRecord, Logs};
 pub use node::Node;
 pub use op::{Op, may_wait};
 pub use options::{CallOptions, ClientOptions, Prefer, ScanOptions};
