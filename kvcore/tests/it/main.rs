@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod access;
+mod access_table;
 mod cluster;
 mod conditions;
 mod errors;
@@ -15,3 +17,4 @@ mod plain;
 mod protocol;
 mod replica_ids;
 mod replicas;
+mod secure;

@@ -29,7 +29,7 @@ use crate::cluster::{Cluster, eventually};
 
 /// Bytes as they come and go, so that any can be sent.
 #[derive(Clone, Copy, Default)]
-struct Raw;
+pub struct Raw;
 
 impl Encoder for Raw {
     type Item = Bytes;

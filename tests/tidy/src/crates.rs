@@ -13,6 +13,9 @@ const HOMES: &[(&[&str], &[&str])] = &[
         &[
             "kvcore/src/rpc/",
             "kvcore/tests/it/plain.rs",
+            "kvcore/tests/it/access.rs",
+            "kvcore/tests/it/access_table.rs",
+            "kvcore/tests/it/secure.rs",
             "kvcore/tests/it/protocol.rs",
             "tests/bench/",
         ],

@@ -1,0 +1,208 @@
+//! Access control and TLS beyond single requests: sessions, streams, restarts, lost quorum and connection limits.
+
+use kvcore::api::{AccessChange, Kind, Node, Permission, TlsConfig};
+use kvcore::rpc::message::kv_client::KvClient;
+use kvcore::rpc::message::{Attempt, Consistency, GetRequest, Hello, PutRequest, ScanRequest};
+use tonic::Code;
+
+use crate::cluster::{PATIENCE, eventually, get};
+use crate::secure::{Authority, Login, Secure, block_on, long};
+
+#[test]
+fn users_do_not_share_retry_sessions() {
+    let cluster = Secure::start(2);
+    block_on(async {
+        let (a, b) = (
+            cluster.user("a", Permission::Write, "a").await,
+            cluster.user("b", Permission::Write, "b").await,
+        );
+        let not_after_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 300_000;
+        let put = async |node, login, key: &'static str, sequence| {
+            let attempt =
+                Some(Attempt { session: 7, sequence, lowest_unanswered: sequence, not_after_ms });
+            let request = PutRequest { key: key.into(), attempt, ..PutRequest::default() };
+            KvClient::new(cluster.wire(node, login).channel)
+                .put(request)
+                .await
+                .unwrap()
+                .into_inner()
+                .revision
+        };
+        let first = put(0, &a, "a", 1).await;
+        assert_ne!(put(0, &b, "b", 1).await, first, "b must not get a's answer");
+        put(0, &b, "b", 100).await;
+        assert_eq!(put(1, &a, "a", 1).await, first, "a's retry is still recognized, at any node");
+    });
+}
+
+#[test]
+fn a_forbidden_put_does_not_fail_those_batched_with_it() {
+    let cluster = Secure::start(1);
+    block_on(async {
+        cluster.user("a", Permission::Write, "0").await;
+        let client = cluster.client(&cluster.nodes[0].address(), "a").await.unwrap();
+        let puts: Vec<_> = (0..100)
+            .map(|n| client.put(format!("{}/{n}", n % 2).into(), "v".into(), long()))
+            .collect();
+        for (n, put) in puts.into_iter().enumerate() {
+            assert_eq!(
+                put.await.err().map(|error| error.kind()),
+                (n % 2 == 1).then_some(Kind::PermissionDenied)
+            );
+        }
+    });
+    assert_eq!(get(&cluster.admin(), "1/1").unwrap(), None);
+}
+
+#[test]
+fn a_revocation_ends_an_open_scan() {
+    let cluster = Secure::start(1);
+    block_on(async {
+        cluster.user("a", Permission::ReadWrite, "").await;
+        let token = cluster.admin().create_token("a", long()).await.unwrap();
+        let wire = cluster.wire(0, &Login::Token(token.clone()));
+        let mut client = KvClient::new(wire.channel.clone());
+        // The first request is larger than what is read before authentication.
+        for n in 0..16 {
+            let put = PutRequest {
+                key: n.to_string().into(),
+                value: vec![0; 1 << 20].into(),
+                ..PutRequest::default()
+            };
+            client.put(wire.request(put)).await.unwrap();
+        }
+        let mut pages =
+            client.scan(wire.request(ScanRequest::default())).await.unwrap().into_inner();
+        pages.message().await.unwrap().unwrap();
+        cluster.change(AccessChange::RevokeToken { id: token }).await;
+        let end = loop {
+            match pages.message().await {
+                Ok(page) => assert!(page.is_some(), "the scan ran to its end"),
+                Err(status) => break status.code(),
+            }
+        };
+        assert_eq!(end, Code::Unauthenticated);
+    });
+}
+
+#[test]
+fn a_node_that_could_miss_a_revocation_serves_only_root() {
+    let cluster = Secure::start(2);
+    let user = block_on(cluster.user("a", Permission::Read, ""));
+    let stale_read = |login: &Login| {
+        block_on(async {
+            let request = GetRequest {
+                key: "k".into(),
+                consistency: Consistency::Stale.into(),
+                nearest: true,
+            };
+            KvClient::new(cluster.wire(0, login).channel)
+                .get(request)
+                .await
+                .err()
+                .map(|status| status.code())
+        })
+    };
+    assert_eq!(stale_read(&user), None);
+    cluster.nodes[1].close().unwrap();
+    eventually("the user is refused", || stale_read(&user) == Some(Code::Unavailable));
+    assert_eq!(stale_read(&cluster.ca.login("root")), None);
+}
+
+#[test]
+fn the_policy_needs_its_feature_level_and_survives_a_restart() {
+    for level in [0, 1] {
+        let ca = Authority::new();
+        let mut options = ca.node_options();
+        (options.data_dir, options.feature_level) = (Some(ca.dir.path().join("data")), Some(level));
+        let mut cluster =
+            Secure { nodes: vec![Node::start_with(options.clone()).wait().unwrap()], ca };
+        assert_eq!(
+            cluster.admin().create_token("root", long()).wait().unwrap_err().kind(),
+            Kind::Unsupported
+        );
+        cluster.admin().finalize_upgrade(long()).wait().unwrap();
+        block_on(cluster.user("a", Permission::Read, "a"));
+        cluster.admin().create_token("a", long()).wait().unwrap();
+        let before = cluster.admin().access_list(long()).wait().unwrap();
+        cluster.nodes[0].close().unwrap();
+        cluster.nodes[0] = Node::start_with(options).wait().unwrap();
+        assert_eq!(cluster.admin().access_list(long()).wait().unwrap(), before);
+        assert_eq!(before.users[0].tokens.len(), 1);
+    }
+}
+
+#[test]
+fn built_in_and_malformed_names_are_refused() {
+    let cluster = Secure::start(1);
+    for (change, kind) in [
+        (AccessChange::RemoveUser { user: "root".into() }, Kind::InvalidArgument),
+        (
+            AccessChange::RevokeRole { user: "root".into(), role: "admin".into() },
+            Kind::InvalidArgument,
+        ),
+        (AccessChange::RemoveRole { role: "admin".into() }, Kind::InvalidArgument),
+        (AccessChange::AddUser { user: "node".into() }, Kind::InvalidArgument),
+        (AccessChange::AddUser { user: "a\nb".into() }, Kind::InvalidArgument),
+        (AccessChange::RemoveUser { user: "typo".into() }, Kind::NotFound),
+        (AccessChange::RevokeToken { id: "typo".into() }, Kind::NotFound),
+    ] {
+        assert_eq!(cluster.admin().change_access(change, long()).wait().unwrap_err().kind(), kind);
+    }
+}
+
+#[test]
+fn host_names_keys_and_the_kind_of_certificate_are_verified() {
+    let (cluster, other) = (Secure::start(1), Authority::new());
+    let by_name = cluster.nodes[0].address().replace("127.0.0.1", "localhost");
+    assert_eq!(
+        block_on(cluster.client(&by_name, "root")).err().unwrap().kind(),
+        Kind::Unauthenticated
+    );
+
+    let without_key = cluster.ca.issue("root", 3600);
+    std::fs::copy(other.issue("root", 3600).join("tls.key"), without_key.join("tls.key")).unwrap();
+    assert!(block_on(async {
+        cluster.wire(0, &Login::Certificate(without_key)).link(Hello::default()).await.is_err()
+    }));
+
+    for (tls, kind) in [
+        (TlsConfig::in_dir(cluster.ca.issue("root", 3600)), Kind::InvalidArgument),
+        (other.node_options().tls, Kind::Unauthenticated),
+        (TlsConfig::default(), Kind::Unauthenticated),
+    ] {
+        let mut options = cluster.ca.node_options();
+        (options.tls, options.bootstrap, options.join) =
+            (tls, true, vec![cluster.nodes[0].address()]);
+        assert_eq!(Node::start_with(options).wait().err().unwrap().kind(), kind);
+    }
+}
+
+#[test]
+fn a_connection_ends_when_its_certificate_expires() {
+    let cluster = Secure::start(1);
+    block_on(async {
+        let mut link = cluster
+            .wire(0, &Login::Certificate(cluster.ca.issue("root", 5)))
+            .link(Hello::default())
+            .await
+            .unwrap();
+        assert!(!matches!(link.incoming.message().await, Ok(Some(_))));
+    });
+}
+
+#[test]
+fn silent_connections_are_limited_and_lock_nobody_out() {
+    let cluster = Secure::start(1);
+    let (node, address) = (&cluster.nodes[0], cluster.nodes[0].address());
+    let silent: Vec<_> =
+        (0..300).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
+    block_on(cluster.client(&address, "root")).unwrap();
+    let metrics = node.metrics().wait().unwrap();
+    let open = metrics.lines().find_map(|line| line.strip_prefix("distkv_connections ")).unwrap();
+    assert!(open.parse::<u32>().unwrap() <= 260, "{open}");
+    for connection in silent {
+        connection.set_read_timeout(Some(PATIENCE)).unwrap();
+        assert_eq!(connection.peek(&mut [0]).unwrap(), 0, "the node closes it");
+    }
+}

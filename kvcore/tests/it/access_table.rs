@@ -1,0 +1,317 @@
+//! Every RPC and link message against every kind of credentials, at the leader and at a node that forwards.
+
+use std::collections::BTreeSet;
+
+use kvcore::api::{AccessChange, Bytes, Kind, Permission};
+use kvcore::rpc::message::{self, DESCRIPTORS, Hello};
+use prost::Message;
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+use self::Needs::{Admin, Node, Nothing, Read, User, Write};
+use crate::plain::Raw;
+use crate::secure::{Authority, Link, Login, Secure, Wire, block_on, long};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Needs {
+    Nothing,
+    User,
+    Read,
+    Write,
+    Admin,
+    Node,
+}
+
+/// `Peer.Link` is covered by `MESSAGES`. In base64, `a2V5` is "key" and `a2V6` is "kez".
+const RPCS: &[(&str, &str, Needs)] = &[
+    ("distkv.v1.Kv.Get", r#"{"key": "a2V5"}"#, Read),
+    ("distkv.v1.Kv.GetMany", r#"{"keys": ["a2V5"]}"#, Read),
+    ("distkv.v1.Kv.Scan", r#"{"prefix": "a2V5"}"#, Read),
+    ("distkv.v1.Kv.Scan", "{}", Admin),
+    ("distkv.v1.Kv.Put", r#"{"key": "a2V5"}"#, Write),
+    ("distkv.v1.Kv.Delete", r#"{"key": "a2V5"}"#, Write),
+    ("distkv.v1.Kv.Batch", r#"{"changes": [{"key": "a2V5"}]}"#, Write),
+    ("distkv.v1.Cluster.Describe", "{}", User),
+    ("distkv.v1.Cluster.Routes", "{}", User),
+    ("distkv.v1.Cluster.Plan", "{}", Admin),
+    ("distkv.v1.Cluster.Manage", r#"{"tune": {}}"#, Admin),
+    ("grpc.health.v1.Health.Check", "{}", Nothing),
+    ("grpc.health.v1.Health.Watch", "{}", Nothing),
+    ("grpc.reflection.v1.ServerReflection.ServerReflectionInfo", r#"{"list_services": ""}"#, User),
+    (
+        "grpc.reflection.v1alpha.ServerReflection.ServerReflectionInfo",
+        r#"{"list_services": ""}"#,
+        User,
+    ),
+];
+
+const MESSAGES: &[(&str, &str, Needs)] = &[
+    ("execute", r#"{"get": {"key": "a2V5"}}"#, Read),
+    ("execute", r#"{"get_many": {"keys": ["a2V5"]}}"#, Read),
+    ("execute", r#"{"get_many": {"keys": ["a2V5", "a2V6"]}}"#, Admin),
+    ("execute", r#"{"scan": {"start": "a2V5", "end": "a2V6"}}"#, Read),
+    ("execute", r#"{"scan": {"start": "a2V5"}}"#, Admin),
+    ("execute", r#"{"put": {"key": "a2V5"}}"#, Write),
+    ("execute", r#"{"delete": {"key": "a2V5"}}"#, Write),
+    ("execute", r#"{"batch": {"changes": [{"key": "a2V5"}]}}"#, Write),
+    ("execute", r#"{"batch": {"changes": [{"key": "a2V5"}, {"key": "a2V6"}]}}"#, Admin),
+    ("route", "{}", User),
+    ("describe", "{}", User),
+    ("check", "{}", User),
+    ("plan", "{}", Admin),
+    ("manage", r#"{"tune": {}}"#, Admin),
+    ("upgrade", "{}", Admin),
+    ("upgrade", r#"{"finalize": true}"#, Admin),
+    ("change_access", "{}", Admin),
+    ("list_access", "{}", Admin),
+    ("append", "{}", Node),
+    ("ask_vote", "{}", Node),
+    ("hand_over", "{}", Node),
+    ("read_index", "{}", Node),
+    ("quiesce", "{}", Node),
+    ("snapshot_chunk", "{}", Node),
+    ("snapshot_install", "{}", Node),
+    ("join", "{}", Node),
+    ("propose", "{}", Node),
+    ("ping", "{}", Node),
+    ("prepare_level", "{}", Node),
+    ("sync_access", "{}", Node),
+];
+
+fn descriptors() -> DescriptorPool {
+    let sets = [
+        DESCRIPTORS,
+        tonic_health::pb::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
+    ];
+    DescriptorPool::decode(sets.concat().as_slice()).unwrap()
+}
+
+fn methods(pool: &DescriptorPool) -> Vec<MethodDescriptor> {
+    pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()).collect()
+}
+
+#[test]
+fn the_tables_list_every_rpc_and_message() {
+    let pool = descriptors();
+    let defined: BTreeSet<_> =
+        methods(&pool).iter().map(|method| method.full_name().to_owned()).collect();
+    assert_eq!(
+        defined,
+        RPCS.iter().map(|row| row.0).chain(["distkv.v1.Peer.Link"]).map(String::from).collect()
+    );
+    let variants = |name| -> BTreeSet<_> {
+        let oneof = pool.get_message_by_name(name).unwrap().oneofs().next().unwrap();
+        oneof.fields().map(|field| field.name().to_owned()).collect()
+    };
+    assert_eq!(
+        variants("distkv.v1.Request"),
+        MESSAGES.iter().map(|row| row.0.to_owned()).collect()
+    );
+    let operations = MESSAGES
+        .iter()
+        .filter(|row| row.0 == "execute")
+        .map(|row| row.1.split('"').nth(1).unwrap().to_owned());
+    assert_eq!(variants("distkv.v1.Execute"), operations.collect());
+}
+
+fn encode(descriptor: MessageDescriptor, fields: Value) -> Bytes {
+    DynamicMessage::deserialize(descriptor, fields).unwrap().encode_to_vec().into()
+}
+
+/// The denial that an RPC ends with, as its status or in its first result. Any other failure fails the test.
+async fn rpc(wire: &Wire, method: &MethodDescriptor, fields: &str) -> Option<Kind> {
+    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+    let request = wire.request(encode(method.input(), fields.parse().unwrap()));
+    let first: Result<_, Status> = async {
+        let mut client = tonic::client::Grpc::new(wire.channel.clone());
+        client.ready().await.unwrap();
+        client
+            .server_streaming(request, path.parse().unwrap(), Raw)
+            .await?
+            .into_inner()
+            .message()
+            .await
+    }
+    .await;
+    match first {
+        Ok(bytes) => {
+            let response = json!(DynamicMessage::decode(method.output(), bytes?).unwrap());
+            Kind::from_code(response["results"][0]["problem"]["code"].as_u64()? as u32)
+        }
+        Err(status) if status.code() == Code::Unauthenticated => Some(Kind::Unauthenticated),
+        Err(status) if status.code() == Code::PermissionDenied => Some(Kind::PermissionDenied),
+        Err(status) => panic!("{path}: {status}"),
+    }
+}
+
+/// One kind of caller: what it may do, and how everything else is refused.
+struct Caller {
+    name: &'static str,
+    login: Login,
+    may: &'static [Needs],
+    refusal: Kind,
+}
+
+impl Caller {
+    fn expects(&self, needs: Needs) -> Option<Kind> {
+        (needs != Nothing && !self.may.contains(&needs)).then_some(self.refusal)
+    }
+
+    async fn check_rpcs(&self, wire: &Wire) {
+        let methods = methods(&descriptors());
+        for (name, fields, needs) in RPCS {
+            let method = methods.iter().find(|method| method.full_name() == *name).unwrap();
+            assert_eq!(
+                rpc(wire, method, fields).await,
+                self.expects(*needs),
+                "{}: {name} {fields}",
+                self.name
+            );
+        }
+    }
+
+    /// Sends each message as it is, for relaying to another node, and marked as forwarded.
+    async fn check_messages(&self, link: &mut Link, other: u64) {
+        let descriptor = descriptors().get_message_by_name("distkv.v1.Request").unwrap();
+        for (name, fields, needs) in MESSAGES {
+            let fields: Value = fields.parse().unwrap();
+            let relayed = self.expects(Node).map(|_| Kind::PermissionDenied);
+            let mut requests = vec![
+                (json!({ *name: fields }), self.expects(*needs)),
+                (json!({ *name: fields, "relay_to": other.to_string() }), relayed),
+            ];
+            if *name == "execute" {
+                let mut forwarded = json!({ *name: fields });
+                forwarded[name]["hops"] = 1.into();
+                requests.push((forwarded, self.expects(Node)));
+            }
+            for (request, expected) in requests {
+                let result = link
+                    .call(
+                        message::Request::decode(encode(descriptor.clone(), request.clone()))
+                            .unwrap(),
+                    )
+                    .await;
+                // An allowed request may still fail, since most of these are empty.
+                let denial = result.err().filter(|kind| {
+                    matches!(kind, Kind::Unauthenticated | Kind::PermissionDenied | Kind::Closed)
+                });
+                assert_eq!(denial, expected, "{}: {request}", self.name);
+            }
+        }
+    }
+
+    async fn check(&self, cluster: &Secure) {
+        for node in 0..2 {
+            self.check_rpcs(&cluster.wire(node, &self.login)).await;
+            let link = |hello| cluster.wire(node, &self.login).link(hello);
+            assert_eq!(
+                link(Hello { probe: true, ..Hello::default() }).await.err(),
+                self.expects(Node),
+                "{}",
+                self.name
+            );
+            let (as_node, as_client) =
+                (link(Hello { node: 9, ..Hello::default() }).await, link(Hello::default()).await);
+            assert_eq!(as_node.as_ref().err().copied(), self.expects(Node), "{}", self.name);
+            assert_eq!(as_client.as_ref().err().copied(), self.expects(User), "{}", self.name);
+            // After a refused handshake the link is closed, so no message can be sent.
+            if let Ok(mut link) = as_node.or(as_client) {
+                self.check_messages(&mut link, cluster.nodes[1 - node].id().0).await;
+            }
+        }
+    }
+}
+
+#[test]
+fn bad_credentials_allow_nothing() {
+    let (cluster, other) = (Secure::start(2), Authority::new());
+    let token = cluster.admin().create_token("root", long()).wait().unwrap();
+    for (name, login) in [
+        ("plaintext", Login::Plaintext(None)),
+        ("a token over plaintext", Login::Plaintext(Some(token.clone()))),
+        ("no certificate", Login::NoCertificate),
+        ("a wrong token", Login::Token(token + "0")),
+        ("root of another CA", other.login("root")),
+        ("a node of another CA", other.login("node")),
+        ("an expired root", Login::Certificate(cluster.ca.issue("root", -60))),
+        ("an expired node", Login::Certificate(cluster.ca.issue("node", -60))),
+    ] {
+        block_on(Caller { name, login, may: &[], refusal: Kind::Unauthenticated }.check(&cluster));
+    }
+}
+
+#[test]
+fn valid_credentials_allow_exactly_what_was_granted() {
+    let cluster = Secure::start(2);
+    block_on(async {
+        let callers: [(_, _, &[Needs]); _] = [
+            ("an unknown user", cluster.ca.login("unknown"), &[]),
+            ("no permission", cluster.user("other", Permission::ReadWrite, "key2").await, &[User]),
+            ("a reader", cluster.user("reader", Permission::Read, "key").await, &[User, Read]),
+            ("a writer", cluster.user("writer", Permission::Write, "key").await, &[User, Write]),
+            (
+                "a reader's token",
+                Login::Token(cluster.admin().create_token("reader", long()).await.unwrap()),
+                &[User, Read],
+            ),
+            ("root", cluster.ca.login("root"), &[User, Read, Write, Admin]),
+            ("a node", cluster.ca.login("node"), &[User, Read, Write, Admin, Node]),
+        ];
+        for (name, login, may) in callers {
+            Caller { name, login, may, refusal: Kind::PermissionDenied }.check(&cluster).await;
+        }
+    });
+}
+
+#[test]
+fn revocations_reach_open_connections() {
+    let cluster = Secure::start(2);
+    block_on(async {
+        let user = |name| cluster.user(name, Permission::ReadWrite, "key");
+        let token = cluster.admin().create_token("root", long()).await.unwrap();
+        let revocations: [(_, _, _, &[Needs]); _] = [
+            ("token", Login::Token(token.clone()), AccessChange::RevokeToken { id: token }, &[]),
+            ("user", user("a").await, AccessChange::RemoveUser { user: "a".into() }, &[]),
+            ("role", user("b").await, AccessChange::RemoveRole { role: "b".into() }, &[User]),
+            (
+                "user's role",
+                user("c").await,
+                AccessChange::RevokeRole { user: "c".into(), role: "c".into() },
+                &[User],
+            ),
+            (
+                "prefix",
+                user("d").await,
+                AccessChange::RevokePrefix { role: "d".into(), prefix: "key".into() },
+                &[User],
+            ),
+        ];
+        let get =
+            methods(&descriptors()).into_iter().find(|method| method.name() == "Get").unwrap();
+        for (name, login, revocation, may) in revocations {
+            let mut open = Vec::new();
+            for node in 0..2 {
+                let wire = cluster.wire(node, &login);
+                assert_eq!(rpc(&wire, &get, RPCS[0].1).await, None);
+                open.push((
+                    wire,
+                    cluster.wire(node, &login).link(Hello::default()).await.unwrap(),
+                    1 - node,
+                ));
+            }
+            cluster.change(revocation).await;
+            let refusal =
+                if name == "token" { Kind::Unauthenticated } else { Kind::PermissionDenied };
+            let caller = Caller { name, login, may, refusal };
+            for (wire, mut link, other) in open {
+                caller.check_rpcs(&wire).await;
+                caller.check_messages(&mut link, cluster.nodes[other].id().0).await;
+            }
+            caller.check(&cluster).await;
+        }
+    });
+}
