@@ -18,7 +18,8 @@ import atexit
 import importlib
 from types import ModuleType
 
-from . import _native, _records, _settings  # noqa: F401 (the extension module uses _records)
+from . import _logs, _native, _records, _settings  # noqa: F401 (the extension module uses _records)
+from ._access import AccessList, Grant, RoleInfo, UserInfo
 from ._entry import Entry
 from ._errors import (
     CancelledError,
@@ -48,6 +49,7 @@ from ._ring import Move, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, Rin
 from ._status import Member, Status
 
 __all__ = [
+    "AccessList",
     "CancelledError",
     "Client",
     "ClosedError",
@@ -56,6 +58,7 @@ __all__ = [
     "Entry",
     "Error",
     "ForkedError",
+    "Grant",
     "InternalError",
     "InvalidArgumentError",
     "Map",
@@ -71,6 +74,7 @@ __all__ = [
     "PlannedLoad",
     "PlannedMove",
     "Ring",
+    "RoleInfo",
     "Scan",
     "SessionExpiredError",
     "Status",
@@ -81,6 +85,7 @@ __all__ = [
     "UnauthenticatedError",
     "UnavailableError",
     "UnsupportedError",
+    "UserInfo",
     "WouldDeadlockError",
     "WrongClusterError",
     "__version__",
@@ -97,4 +102,6 @@ def __getattr__(name: str) -> ModuleType:
 
 
 _settings.describe(Node, _native.NODE_SETTINGS)
+# These run in reverse order, so records from closing are delivered too.
+atexit.register(_logs.finish)
 atexit.register(_native.close_all)

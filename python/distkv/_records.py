@@ -6,9 +6,9 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import Any, get_args, get_origin
 
-from . import _ring, _status
+from . import _access, _ring, _status
 
-_CLASSES = vars(_ring) | vars(_status)
+_CLASSES = vars(_access) | vars(_ring) | vars(_status)
 
 # Fields whose name or unit differs from the JSON form.
 _READERS: dict[str, Callable[[Any], Any]] = {
@@ -24,6 +24,8 @@ def decode(class_name: str, text: str) -> Any:
 
 
 def _build(annotation: Any, value: Any) -> Any:
+    if annotation is bytes:
+        return bytes(value)
     if get_origin(annotation) is tuple:
         return tuple(_build(get_args(annotation)[0], item) for item in value)
     if not isinstance(value, dict):

@@ -3,13 +3,21 @@
 import textwrap
 from collections.abc import Sequence
 from inspect import Parameter, Signature
+from os import PathLike
 from typing import Any, TypedDict
 
 # Shown in the signature of `Node`. All other keywords default to None.
 _DEFAULTS = {"listen": "127.0.0.1:0", "join": (), "bootstrap": False, "weight": 1.0, "start_timeout": 60.0}
 
 
-class Settings(TypedDict, total=False):
+class _TlsSettings(TypedDict, total=False):
+    tls_dir: str | PathLike[str] | None
+    tls_ca: str | PathLike[str] | None
+    tls_cert: str | PathLike[str] | None
+    tls_key: str | PathLike[str] | None
+
+
+class Settings(_TlsSettings, total=False):
     """The keywords of `distkv.Node` and `distkv.open`."""
 
     listen: str
@@ -31,10 +39,16 @@ class Settings(TypedDict, total=False):
     election_timeout: float | None
     bootstrap_expect: int | None
     feature_level: int | None
+    allow_plaintext: bool | None
+    same_user_only: bool | None
+    http_listen: str | None
+    disable_request_metrics: bool | None
 
 
-class ClientSettings(TypedDict, total=False):
+class ClientSettings(_TlsSettings, total=False):
     """The keywords of `distkv.connect` other than `timeout`."""
+
+    token: str | None
 
 
 def describe(node_class: Any, table: Sequence[tuple[str, str]]) -> None:

@@ -39,6 +39,7 @@ from typing import (
 import distkv
 
 from . import _native
+from ._aio_access import AccessMethods as _AccessMethods
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
 from ._settings import ClientSettings as _ClientSettings
@@ -57,7 +58,7 @@ if TYPE_CHECKING:
 _T_co = TypeVar("_T_co", covariant=True)
 
 
-class Client:
+class Client(_AccessMethods):
     """A handle with the verbs, each to be awaited; `connect`, `open` and `Node.client` make them, and `Client`
     makes one of any `distkv.Client`, which both then use. See `distkv.Client` for what each verb does."""
 
@@ -406,6 +407,15 @@ class Node:
     def address(self) -> str:
         """What others are told to dial."""
         return self._running().address
+
+    @property
+    def http_address(self) -> str | None:
+        """The `HOST:PORT` of `/metrics`, `/livez` and `/readyz`; None without `http_listen`."""
+        return self._running().http_address
+
+    async def metrics(self) -> str:
+        """Returns the node's metrics in the Prometheus text format."""
+        return await self._awaited.metrics(self._running())
 
     def client(self) -> Client:
         """A client over this node: no network between them."""

@@ -13,7 +13,9 @@
 //! - A Python callback runs on the calling thread, never on a runtime thread (`update`).
 //! - asyncio futures are resolved on the event loop's thread; no runtime thread waits for the GIL
 //!   (`bridge`).
+//! - Log handlers run on a Python thread that polls a bounded queue (`logs`).
 
+mod access;
 mod administration;
 mod bridge;
 mod buffer;
@@ -22,6 +24,7 @@ mod connection;
 mod convert;
 mod errors;
 mod handle;
+mod logs;
 mod many;
 mod mapping;
 mod node;
@@ -52,6 +55,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;
     module.add_function(wrap_pyfunction!(handle::close_all, module)?)?;
+    module.add_function(wrap_pyfunction!(logs::take_logs, module)?)?;
     module.add_function(wrap_pyfunction!(program::run, module)?)?;
     module.add_function(wrap_pyfunction!(_panic, module)?)
 }

@@ -12,6 +12,7 @@ use crate::connection::Connection;
 use crate::convert;
 use crate::errors::{exception, guard, raise};
 use crate::handle::{Handle, Resource, get};
+use crate::logs;
 use crate::settings::node_config;
 use crate::wait::{wait, wait_for};
 
@@ -23,7 +24,7 @@ impl Resource for api::Node {
     }
 }
 
-/// A node: it holds replicas, votes, and serves anyone. It runs until it is closed, until it and the
+/// A node: it holds replicas, votes, and serves clients. It runs until it is closed, until it and the
 /// clients made from it are gone, or until the interpreter ends.
 ///
 /// Starting one ends when it is a member of a cluster and can serve. Given addresses to `join` it joins
@@ -39,6 +40,7 @@ pub struct Node {
     id: String,
     cluster: String,
     address: String,
+    http_address: Option<String>,
 }
 
 impl Node {
@@ -48,6 +50,7 @@ impl Node {
             id: node.id().to_string(),
             cluster: node.cluster().to_string(),
             address: node.address(),
+            http_address: node.http_address(),
             handle: Handle::new(node),
         }
     }
@@ -72,7 +75,8 @@ impl Node {
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Node> {
         guard(py, || {
-            let config = node_config(py, "Node", data_dir, settings)?;
+            let config = node_config(py, data_dir, settings)?;
+            logs::start(py)?;
             Ok(Node::new(wait(py, || api::Node::start_with(config))?))
         })
     }
@@ -93,6 +97,20 @@ impl Node {
     #[getter]
     fn address(&self) -> &str {
         &self.address
+    }
+
+    /// The `HOST:PORT` of `/metrics`, `/livez` and `/readyz`; None without `http_listen`.
+    #[getter]
+    fn http_address(&self) -> Option<&str> {
+        self.http_address.as_deref()
+    }
+
+    /// Returns the node's metrics in the Prometheus text format.
+    fn metrics(&self, py: Python<'_>) -> PyResult<String> {
+        guard(py, || {
+            let node = get(py, &self.handle)?;
+            wait(py, move || node.metrics())
+        })
     }
 
     /// A client over this node: no network between them. Closing it leaves the node running.

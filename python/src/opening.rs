@@ -10,14 +10,18 @@ use crate::client::Client;
 use crate::connection::Connection;
 use crate::convert;
 use crate::errors::{guard, raise};
+use crate::logs;
 use crate::node::Node;
-use crate::settings::{client_options, node_config};
+use crate::settings::{client_settings, node_config, store_config};
 use crate::wait::wait;
 
 /// Connects to a cluster through any of its members; the client finds the others itself.
 ///
 /// endpoints: `HOST:PORT` of members, separated by commas.
 /// timeout: seconds that connecting may take, and each call that does not say so itself.
+/// tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
+/// tls_ca, tls_cert, tls_key: the same files, one by one.
+/// token: a user's token, in place of a certificate; needs TLS.
 ///
 ///     >>> with distkv.Node() as node, distkv.connect(node.address) as db:
 ///     ...     db.get("greeting")
@@ -30,14 +34,16 @@ pub fn connect(
     settings: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<Client> {
     guard(py, || {
-        let options = client_options(py, timeout, settings)?;
-        let client = wait(py, || api::Client::connect(endpoints, options))?;
+        let settings = client_settings(py, timeout, settings)?;
+        logs::start(py)?;
+        let client = wait(py, || settings.connect(endpoints))?;
         Ok(Client::new(Connection::remote(client)))
     })
 }
 
 /// Opens a store in a directory: a node of its own in this process, and a client over it. Closing the
-/// client stops the node. Takes the same keywords as `Node`.
+/// client stops the node. Takes the same keywords as `Node`. Unless `listen` is given, its loopback
+/// port serves only processes of the same OS user.
 ///
 ///     >>> with distkv.open("data") as db:
 ///     ...     revision = db.put("greeting", "hello")
@@ -52,7 +58,8 @@ pub fn open(
     settings: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<Client> {
     guard(py, || {
-        let config = node_config(py, "open", Some(path), settings)?;
+        let config = store_config(py, path, settings)?;
+        logs::start(py)?;
         let node = wait(py, || api::Node::start_with(config))?;
         own(py, node)
     })
@@ -86,8 +93,9 @@ impl Awaited {
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let options = client_options(py, timeout, settings)?;
-            let start = || api::Client::connect(endpoints, options);
+            let settings = client_settings(py, timeout, settings)?;
+            logs::start(py)?;
+            let start = || settings.connect(endpoints);
             self.0.begin(py, start, |py, client| {
                 Client::new(Connection::remote(client)).into_py_any(py)
             })
@@ -102,7 +110,8 @@ impl Awaited {
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let config = node_config(py, "open", Some(path), settings)?;
+            let config = store_config(py, path, settings)?;
+            logs::start(py)?;
             let start = || api::Node::start_with(config);
             self.0.begin(py, start, |py, node| own(py, node)?.into_py_any(py))
         })
@@ -116,7 +125,8 @@ impl Awaited {
         settings: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let config = node_config(py, "Node", data_dir, settings)?;
+            let config = node_config(py, data_dir, settings)?;
+            logs::start(py)?;
             self.0.begin(
                 py,
                 || api::Node::start_with(config),
@@ -131,6 +141,13 @@ impl Awaited {
             let show =
                 |py: Python<'_>, status| Ok(convert::record(py, "Status", &status)?.unbind());
             self.0.begin(py, move || node.status(), show)
+        })
+    }
+
+    fn metrics<'py>(&self, py: Python<'py>, node: &Node) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let node = node.running(py)?;
+            self.0.begin(py, move || node.metrics(), |py, text| text.into_py_any(py))
         })
     }
 

@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use kvcore::api::{
-    ClientOptions, NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings,
-};
+use kvcore::api::{NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
@@ -25,33 +23,46 @@ pub fn table(scope: SettingScope) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// Builds a node's configuration. `function` names the caller in errors.
+/// Builds a node's configuration.
 ///
 /// # Errors
 /// `TypeError` for an unknown keyword or a wrong type, `InvalidArgument` for a value out of range.
 pub fn node_config(
     py: Python<'_>,
-    function: &str,
     data_dir: Option<DataDir>,
     keywords: Keywords<'_, '_>,
 ) -> PyResult<NodeOptions> {
-    let mut settings = parse(py, function, SettingScope::Node, keywords)?;
+    let mut settings = parse(py, "Node", SettingScope::Node, keywords)?;
     raise(py, settings.set_some("data_dir", data_dir.map(|dir| dir.0)))?;
     raise(py, settings.node_config())
 }
 
-/// Builds a client's options.
+/// Builds the configuration for `open`, which serves only this OS user unless `listen` is given.
 ///
 /// # Errors
 /// As [`node_config`].
-pub fn client_options(
+pub fn store_config(
+    py: Python<'_>,
+    path: DataDir,
+    keywords: Keywords<'_, '_>,
+) -> PyResult<NodeOptions> {
+    let mut settings = parse(py, "open", SettingScope::Node, keywords)?;
+    raise(py, settings.set("data_dir", path.0))?;
+    raise(py, settings.store_config())
+}
+
+/// Builds a client's settings.
+///
+/// # Errors
+/// As [`node_config`].
+pub fn client_settings(
     py: Python<'_>,
     timeout: f64,
     keywords: Keywords<'_, '_>,
-) -> PyResult<ClientOptions> {
+) -> PyResult<Settings> {
     let mut settings = parse(py, "connect", SettingScope::Client, keywords)?;
     raise(py, settings.set("timeout", convert::seconds(py, "timeout", timeout)?))?;
-    Ok(settings.client_options())
+    Ok(settings)
 }
 
 fn parse(

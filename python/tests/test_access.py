@@ -1,0 +1,128 @@
+"""TLS, users, roles and tokens, and which OS users `open` serves."""
+
+import asyncio
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import distkv
+import pytest
+from conftest import Run, succeeded
+from distkv import aio
+
+
+@pytest.fixture(scope="module")
+def certs(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("certs")
+    clients = [f"client {user} --ca ca --out {user}" for user in ("root", "ada")]
+    for arguments in ["ca ca", "node 127.0.0.1 --ca ca --out node", *clients]:
+        command = [sys.executable, "-m", "distkv", "certs", *arguments.split()]
+        subprocess.run(command, cwd=directory, check=True, timeout=60)
+    return directory
+
+
+@pytest.fixture
+def address(certs: Path) -> Iterator[str]:
+    with distkv.Node(partitions=1, tls_dir=certs / "node") as node:
+        yield node.address
+
+
+def test_grants_and_revocations_apply_to_open_connections(certs: Path, address: str) -> None:
+    with distkv.connect(address, tls_dir=certs / "root", timeout=30) as root:
+        root.add_user("ada")
+        root.add_role("app")
+        root.grant_role("ada", "app")
+        root.grant_prefix("app", "app/", "readwrite")
+        token = root.create_token("ada")
+        with (
+            distkv.connect(address, tls_dir=certs / "ada", timeout=30) as by_certificate,
+            distkv.connect(address, tls_ca=certs / "ca/ca.crt", token=token, timeout=30) as by_token,
+        ):
+            for client in (by_certificate, by_token):
+                client["app/key"] = "value"
+                assert client["app/key"] == b"value"
+                assert token not in repr(client)
+                with pytest.raises(distkv.PermissionDeniedError):
+                    client.get("other")
+                with pytest.raises(distkv.PermissionDeniedError):
+                    client.grant_role("ada", "admin")
+            (ada,) = (user for user in root.access_list().users if user.name == "ada")
+            root.revoke_token(ada.tokens[0])
+            with pytest.raises(distkv.UnauthenticatedError):
+                by_token.get("app/key")
+            root.revoke_prefix("app", "app/")
+            with pytest.raises(distkv.PermissionDeniedError):
+                by_certificate.get("app/key")
+
+
+def test_administration_with_asyncio(certs: Path, address: str) -> None:
+    async def main() -> None:
+        async with aio.connect(address, tls_dir=certs / "root", timeout=30) as root:
+            before = await root.access_list()
+            await root.add_user("ada")
+            await root.add_role("app")
+            await root.grant_role("ada", "app")
+            await root.grant_prefix("app", b"\xff\0", "read")
+            await root.revoke_token(await root.create_token("ada"))
+            listed = await root.access_list()
+            grant = distkv.Grant(prefix=b"\xff\0", permission="read")
+            assert distkv.UserInfo(name="ada", roles=("app",), tokens=()) in listed.users
+            assert distkv.RoleInfo(name="app", grants=(grant,)) in listed.roles
+            await root.revoke_prefix("app", grant.prefix)
+            await root.revoke_role("ada", "app")
+            await root.remove_role("app")
+            await root.remove_user("ada")
+            assert await root.access_list() == before
+
+    asyncio.run(main())
+
+
+def test_a_client_without_credentials_is_refused(certs: Path, address: str) -> None:
+    with pytest.raises(distkv.UnauthenticatedError), distkv.connect(address, tls_ca=certs / "ca/ca.crt") as client:
+        client.get("key")
+
+
+def test_bad_arguments_name_the_remedy(node: distkv.Node, db: distkv.Client) -> None:
+    with pytest.raises(distkv.InvalidArgumentError, match="read, write or readwrite"):
+        db.grant_prefix("app", "", "all")  # type: ignore[arg-type]
+    with pytest.raises(distkv.InvalidArgumentError, match="set tls_ca") as caught:
+        distkv.connect(node.address, token="dkv_id_secret")
+    assert "dkv_id_secret" not in str(caught.value)
+
+
+READ_AS_USER = """
+    import os, sys, distkv
+    os.setuid(int(sys.argv[2]))
+    try:
+        with distkv.connect(sys.argv[1], timeout=30) as db:
+            print(db.get("key"))
+    except distkv.Error as error:
+        print(error.kind)
+"""
+NOBODY = "65534"
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change its user id")
+
+
+def test_open_serves_the_same_os_user(run: Run, opened: distkv.Client) -> None:
+    opened["key"] = "value"
+    assert succeeded(run(READ_AS_USER, opened.status().address, str(os.geteuid()))) == "b'value'"
+
+
+@needs_root
+def test_open_serves_another_os_user_only_with_listen(run: Run, tmp_path: Path) -> None:
+    with distkv.open(tmp_path, partitions=1) as db:
+        db["key"] = "value"
+        assert succeeded(run(READ_AS_USER, db.status().address, NOBODY)) == "PermissionDenied"
+    with distkv.open(tmp_path, listen="127.0.0.1:0") as db:
+        assert succeeded(run(READ_AS_USER, db.status().address, NOBODY)) == "b'value'"
+
+
+@needs_root
+def test_asyncio_open_refuses_another_os_user(run: Run, tmp_path: Path) -> None:
+    async def main() -> str:
+        async with aio.open(tmp_path, partitions=1) as db:
+            return succeeded(run(READ_AS_USER, (await db.status()).address, NOBODY))
+
+    assert asyncio.run(main()) == "PermissionDenied"

@@ -1,0 +1,106 @@
+"""Metrics, and logs through `logging`."""
+
+import asyncio
+import contextlib
+from http.client import HTTPConnection
+
+import distkv
+import pytest
+from conftest import Run, succeeded
+from distkv import aio
+
+
+def test_metrics_by_call_and_over_http() -> None:
+    with distkv.Node(partitions=1, http_listen="127.0.0.1:0") as node:
+        assert "# TYPE distkv_" in node.metrics()
+        assert node.http_address is not None
+        with contextlib.closing(HTTPConnection(node.http_address, timeout=30)) as http:
+            http.request("GET", "/metrics")
+            assert b"# TYPE distkv_" in http.getresponse().read()
+    with pytest.raises(distkv.ClosedError):
+        node.metrics()
+
+
+def test_metrics_with_asyncio() -> None:
+    async def main() -> None:
+        async with aio.Node(partitions=1) as node:
+            assert node.http_address is None
+            assert "# TYPE distkv_" in await node.metrics()
+
+    asyncio.run(main())
+
+
+def test_only_the_plaintext_warning_is_printed_by_default(run: Run) -> None:
+    program = """
+        import socket, distkv
+        with socket.create_server(("0.0.0.0", 0)) as probe:
+            port = probe.getsockname()[1]
+        distkv.Node(partitions=1, listen=f"0.0.0.0:{port}", advertise=f"127.0.0.1:{port}").close()
+    """
+    done = run(program)
+    assert done.returncode == 0, done.stderr
+    (line,) = done.stderr.splitlines()
+    assert "beyond loopback without TLS" in line
+
+
+# Configures logging after the node has started.
+SETUP = """
+        import logging, os, sys, threading, warnings, distkv
+        assert threading.active_count() == 1
+        db = distkv.Node(partitions=1).client()
+        handler = logging.Handler()
+        handler.emit = lambda record: print(record.name, record.levelname, record.getMessage(), flush=True)
+        logging.getLogger("distkv.audit").addHandler(handler)
+        logging.getLogger("distkv").setLevel(logging.INFO)
+"""
+
+
+def test_the_last_records_are_delivered_at_exit(run: Run) -> None:
+    program = """
+        db.add_user("grace")
+        print(db.create_token("grace").split("_")[-1], file=sys.stderr, end="")
+    """
+    done = run(SETUP + program)
+    assert done.returncode == 0, done.stderr
+    assert done.stdout.startswith("distkv.audit INFO admin action")
+    assert "grace" in done.stdout
+    assert done.stderr not in done.stdout
+
+
+def test_delivery_survives_a_raising_handler(run: Run) -> None:
+    program = """
+        handler.emit = lambda record: sys.exit(record.getMessage())
+        db.add_user("grace")
+        db.add_user("hedy")
+    """
+    done = run(SETUP + program)
+    assert done.returncode == 0
+    assert "grace" in done.stderr
+    assert "hedy" in done.stderr
+
+
+def test_a_blocked_handler_blocks_neither_the_node_nor_exit(run: Run) -> None:
+    program = """
+        entered = threading.Event()
+        handler.emit = lambda record: (entered.set(), threading.Event().wait())
+        db.add_user("grace")
+        assert entered.wait(30)
+        for _ in range(1100):  # more than the queue holds
+            db.add_user("grace")
+        print("end")
+    """
+    assert succeeded(run(SETUP + program)) == "end"
+
+
+def test_a_forked_child_logs_only_its_own_records(run: Run) -> None:
+    program = """
+        warnings.simplefilter("ignore")  # about forking a process with threads
+        handler.emit = lambda record: os.write(1, record.getMessage().encode())
+        db.add_user("grace")
+        if child := os.fork():
+            assert os.waitpid(child, 0)[1] == 0
+        else:
+            distkv.Node(partitions=1).client().add_user("hedy")
+    """
+    output = succeeded(run(SETUP + program))
+    assert output.count("grace") == output.count("hedy") > 0
