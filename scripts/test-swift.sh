@@ -13,7 +13,8 @@ if [ "$code" -eq 77 ]; then
 fi
 [ "$code" -eq 0 ]
 
-[ "${1:-}" = --install ] || exec scripts/swift.sh swift test --disable-swift-testing --package-path $room/distkv --scratch-path $room/build
+[ "${1:-}" = --install ] || exec scripts/swift.sh env "TEST_DISTKV_CLI=$PWD/dist/bin/distkv" \
+    swift test --disable-swift-testing --package-path $room/distkv --scratch-path $room/build
 
 # Each piece of code in the page that has the name of a file.
 rm -rf $room/first/data $room/first/Sources

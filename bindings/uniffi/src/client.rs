@@ -1,15 +1,16 @@
 //! The client handle and its key-value operations.
 
+use std::collections::HashMap;
 use std::ptr;
 use std::sync::Arc;
 
-use kvcore::api::{self, Client, Node, NodeConfig};
+use kvcore::api::{self, Client, Node};
 
 use crate::call::{Cancel, call, guard};
 use crate::error::CallError;
 use crate::many::{Change, Changed, Read};
 use crate::number;
-use crate::options::{CallOptions, ClientOptions, Consistency, ScanOptions};
+use crate::options::{CallOptions, ClientOptions, Consistency, ScanOptions, store_config};
 use crate::scan::ScanHandle;
 use crate::update::UpdateHandle;
 
@@ -61,7 +62,7 @@ impl ClientHandle {
         options: ClientOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<ClientHandle, CallError> {
-        let connect = || options.options().map(|options| Client::connect(&endpoints, options));
+        let connect = || options.into_settings().map(|settings| settings.connect(&endpoints));
         let client = call(cancel, connect).await?;
         Ok(ClientHandle { client, node: None, owns_node: false })
     }
@@ -71,10 +72,10 @@ impl ClientHandle {
     #[uniffi::constructor(default(cancel = None))]
     pub async fn open(
         data_dir: String,
+        settings: HashMap<String, String>,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<ClientHandle, CallError> {
-        let config = NodeConfig { data_dir: Some(data_dir.into()), ..NodeConfig::default() };
-        let node = call(cancel, || Ok(Node::start(config))).await?;
+        let node = call(cancel, || store_config(data_dir, settings).map(Node::start_with)).await?;
         let client = guard(|| node.client())?;
         Ok(ClientHandle { owns_node: true, ..ClientHandle::over(client, node) })
     }

@@ -11,11 +11,13 @@
 //! - Typed durations are in milliseconds.
 //! - Nothing is named `close` or `message`, which would clash with Kotlin's own members.
 
+mod access;
 mod administration;
 mod call;
 mod client;
 mod direct;
 mod error;
+mod logs;
 mod many;
 mod node;
 mod number;

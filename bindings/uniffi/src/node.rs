@@ -42,6 +42,17 @@ impl NodeHandle {
         self.0.address()
     }
 
+    /// Where it serves metrics and probes, `IP:PORT`; none without `http_listen`.
+    pub fn http_address(&self) -> Option<String> {
+        self.0.http_address()
+    }
+
+    /// The node's metrics in the Prometheus text format.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn metrics(&self, cancel: Option<Arc<Cancel>>) -> Result<String, CallError> {
+        call(cancel, || Ok(self.0.metrics())).await
+    }
+
     /// A client over this node: no network between them. It holds on to the node.
     pub fn client(&self) -> Result<ClientHandle, CallError> {
         Ok(guard(|| self.0.client().map(|client| ClientHandle::over(client, self.0.clone())))?)

@@ -113,8 +113,25 @@ impl NodeOptions {
     }
 }
 
+/// The configuration of the node behind `open`.
+///
+/// # Errors
+/// `InvalidArgument` for an unknown name or a malformed value.
+pub(crate) fn store_config(
+    data_dir: String,
+    named: HashMap<String, String>,
+) -> Result<api::NodeOptions> {
+    let mut settings = Settings::new(SettingScope::Node);
+    settings.set("data_dir", data_dir)?;
+    for (name, value) in named {
+        settings.set(&name, value)?;
+    }
+    settings.store_config()
+}
+
 /// How a client is connected.
-#[derive(Clone, Debug, uniffi::Record)]
+// Not `Debug`: the settings may hold a token.
+#[derive(Clone, uniffi::Record)]
 pub struct ClientOptions {
     /// The timeout for connecting, and the default timeout of each call.
     pub timeout_ms: i64,
@@ -123,11 +140,11 @@ pub struct ClientOptions {
 }
 
 impl ClientOptions {
-    /// Converts to the core's options.
+    /// Converts to the core's settings.
     ///
     /// # Errors
     /// `InvalidArgument` for a negative timeout, an unknown name or a malformed value.
-    pub(crate) fn options(self) -> Result<api::ClientOptions> {
+    pub(crate) fn into_settings(self) -> Result<Settings> {
         // Kotlin and Swift keep their own copy of the timeout, which the map would not update.
         if self.settings.contains_key("timeout") {
             let message = "pass timeout as a parameter of connect, not in settings";
@@ -138,7 +155,7 @@ impl ClientOptions {
         for (name, value) in self.settings {
             settings.set(&name, value)?;
         }
-        Ok(settings.client_options())
+        Ok(settings)
     }
 }
 

@@ -21,7 +21,7 @@ macro_rules! export {
 
 export!(shown: u8 => i64, u16 => i64, u32 => i64, u64 => i64, usize => i64);
 export!(Into::into: bool => bool, f64 => f64, String => String, Option<String> => Option<String>);
-export!(Into::into: kvcore::api::Tuning => crate::ring::Tuning);
+export!(Into::into: u8 => u8, kvcore::api::Tuning => crate::ring::Tuning);
 
 impl<T, S: Export<T>> Export<Vec<T>> for Vec<S> {
     fn export(self) -> Vec<T> {

@@ -38,7 +38,12 @@ public final class Client: Sendable {
 
     /// Opens a store in a directory: a node of its own in this process, and a client over it.
     public static func open(_ dataDir: String) async throws -> Client {
-        try Client(await call { try await ClientHandle.open(dataDir: dataDir, cancel: $0) })
+        try await Client.open(dataDir, settings: [:])
+    }
+
+    /// The same with node options by name. Unless `listen` is set, the node serves only this OS user.
+    public static func open(_ dataDir: String, settings: [String: String]) async throws -> Client {
+        try Client(await call { try await ClientHandle.open(dataDir: dataDir, settings: settings, cancel: $0) })
     }
 
     /// The value of a key; `nil` if it is absent.

@@ -11,6 +11,8 @@ public final class Node: Sendable {
     public let cluster: String
     /// What others are told to dial, `HOST:PORT`.
     public let address: String
+    /// Where it serves metrics and probes, `IP:PORT`; `nil` without the setting `http_listen`.
+    public let httpAddress: String?
     private let handle: NodeHandle
 
     private init(_ handle: NodeHandle) {
@@ -18,6 +20,7 @@ public final class Node: Sendable {
         id = handle.id()
         cluster = handle.cluster()
         address = handle.address()
+        httpAddress = handle.httpAddress()
     }
 
     /// Starts a node; returns when it is a member of a cluster and can serve. Given addresses to `join` it joins their
@@ -93,6 +96,11 @@ public final class Node: Sendable {
     /// What the node knows of itself and its cluster.
     public func status() async throws -> Status {
         Status(try await call { try await self.handle.status(cancel: $0) })
+    }
+
+    /// The node's metrics in the Prometheus text format.
+    public func metrics() async throws -> String {
+        try await call { try await self.handle.metrics(cancel: $0) }
     }
 
     /// Leaves the cluster: what the node holds goes to others, and it is removed from the cluster. Returns then, however long

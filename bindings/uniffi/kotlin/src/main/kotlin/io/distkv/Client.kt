@@ -1,5 +1,6 @@
 package io.distkv
 
+import io.distkv.ffi.AccessChange
 import io.distkv.ffi.CallOptions
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.ClientOptions
@@ -352,6 +353,60 @@ public class Client internal constructor(
         return awaited { handle.tune(change, changing(timeout)) }
     }
 
+    /** Creates a user without roles. Succeeds if it exists. */
+    public suspend fun addUser(user: String, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.AddUser(user), timeout)
+
+    /** Removes a user and its tokens. */
+    public suspend fun removeUser(user: String, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.RemoveUser(user), timeout)
+
+    /** Creates a role without grants. Succeeds if it exists. */
+    public suspend fun addRole(role: String, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.AddRole(role), timeout)
+
+    /** Removes a role, from its users too. */
+    public suspend fun removeRole(role: String, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.RemoveRole(role), timeout)
+
+    /** Gives a role to a user. */
+    public suspend fun grantRole(user: String, role: String, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.GrantRole(user, role), timeout)
+
+    /** Takes a role from a user. */
+    public suspend fun revokeRole(user: String, role: String, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.RevokeRole(user, role), timeout)
+
+    /** Sets a role's permission on the keys that start with a prefix. The empty prefix covers all keys. */
+    public suspend fun grantPrefix(role: String, prefix: ByteArray, permission: Permission, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.GrantPrefix(role, prefix, permission), timeout)
+
+    /** The same for text. */
+    public suspend fun grantPrefix(role: String, prefix: String, permission: Permission, timeout: Duration? = null): Unit =
+        grantPrefix(role, prefix.utf8(), permission, timeout)
+
+    /** Removes a role's grant on exactly that prefix. */
+    public suspend fun revokePrefix(role: String, prefix: ByteArray, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.RevokePrefix(role, prefix), timeout)
+
+    /** The same for text. */
+    public suspend fun revokePrefix(role: String, prefix: String, timeout: Duration? = null): Unit =
+        revokePrefix(role, prefix.utf8(), timeout)
+
+    /** Revokes the token `dkv_ID_...`, given its id or the whole token. */
+    public suspend fun revokeToken(id: String, timeout: Duration? = null): Unit =
+        changeAccess(AccessChange.RevokeToken(id), timeout)
+
+    /** Creates a token for a user. It cannot be shown again. */
+    public suspend fun createToken(user: String, timeout: Duration? = null): String =
+        awaited { handle.createToken(user, changing(timeout)) }
+
+    /** All users and roles. Like changing them, this is for administrators only. */
+    public suspend fun accessList(timeout: Duration? = null): AccessList = awaited { handle.accessList(changing(timeout)) }
+
+    private suspend fun changeAccess(change: AccessChange, timeout: Duration?): Unit =
+        awaited { handle.changeAccess(change, changing(timeout)) }
+
     /**
      * Closes the client, and the node if [open] made it: calls under way throw [DistkvException.Cancelled], later ones
      * [DistkvException.Closed]. Blocks until then. Closing twice is no error.
@@ -377,6 +432,7 @@ public class Client internal constructor(
             settings: Map<String, String> = emptyMap(),
         ): Client {
             val options = ClientOptions(timeout.milliseconds(), settings)
+            LogForwarder.start()
             return Client(awaited { ClientHandle.connect(endpoints, options) }, timeout)
         }
 
@@ -385,8 +441,13 @@ public class Client internal constructor(
             connect(endpoints, timeout, emptyMap())
 
         /** Opens a store in a directory: a node of its own in this process, and a client over it. */
-        public suspend fun open(dataDir: String): Client =
-            Client(awaited { ClientHandle.open(dataDir) }).also(Running::add)
+        public suspend fun open(dataDir: String): Client = open(dataDir, emptyMap())
+
+        /** The same with node options by name. Unless `listen` is set, the node serves only this OS user. */
+        public suspend fun open(dataDir: String, settings: Map<String, String>): Client {
+            LogForwarder.start()
+            return Client(awaited { ClientHandle.open(dataDir, settings) }).also(Running::add)
+        }
     }
 }
 

@@ -14,17 +14,22 @@ import kotlin.time.Duration.Companion.seconds
  * @property id 16 hexadecimal digits, kept in its data directory.
  * @property cluster the id of the cluster that it belongs to: 32 hexadecimal digits.
  * @property address what others are told to dial, `HOST:PORT`.
+ * @property httpAddress where it serves metrics and probes, `IP:PORT`; `null` without the setting `http_listen`.
  */
 public class Node private constructor(private val handle: NodeHandle) : AutoCloseable {
     public val id: String = handle.id()
     public val cluster: String = handle.cluster()
     public val address: String = handle.address()
+    public val httpAddress: String? = handle.httpAddress()
 
     /** A client over this node: no network between them. Closing it leaves the node running. */
     public fun client(): Client = Client(native { handle.client() }, node = this)
 
     /** What the node knows of itself and its cluster. */
     public suspend fun status(): Status = awaited { handle.status() }
+
+    /** The node's metrics in the Prometheus text format. */
+    public suspend fun metrics(): String = awaited { handle.metrics() }
 
     /**
      * Leaves the cluster: what the node holds goes to others, and it is removed from the cluster. Returns then, however long
@@ -124,6 +129,7 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 featureLevel = featureLevel?.toLong(),
                 settings = settings,
             )
+            LogForwarder.start()
             return Node(awaited { NodeHandle.start(options) }).also(Running::add)
         }
 

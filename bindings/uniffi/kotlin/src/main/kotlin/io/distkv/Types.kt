@@ -24,3 +24,18 @@ public typealias Newcomer = io.distkv.ffi.Newcomer
 
 /** How eagerly a cluster moves replicas. */
 public typealias Tuning = io.distkv.ffi.Tuning
+
+/** What a grant allows: `READ`, `WRITE` or `READ_WRITE`. */
+public typealias Permission = io.distkv.ffi.Permission
+
+/** All users and roles. */
+public typealias AccessList = io.distkv.ffi.AccessList
+
+/** A user, with its roles and token ids. */
+public typealias UserInfo = io.distkv.ffi.UserInfo
+
+/** A role, with its grants. */
+public typealias RoleInfo = io.distkv.ffi.RoleInfo
+
+/** A permission on a key prefix. Compare prefixes with `contentEquals`. */
+public typealias Grant = io.distkv.ffi.Grant

@@ -36,6 +36,11 @@ class NodeTest {
     }
 
     @Test
+    fun `open takes options by name`(@TempDir dir: Path) = runBlocking {
+        Client.open(dir.toString(), mapOf("partitions" to "2")).use { assertEquals(2L, it.status().partitions) }
+    }
+
+    @Test
     fun `what a node has on disk is there again`(@TempDir dir: Path) = runBlocking {
         val data = dir.resolve("data").toString()
         Client.open(data).use { it.put("kept", "yes") }

@@ -1,0 +1,46 @@
+package io.distkv
+
+import kotlinx.coroutines.runBlocking
+import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Test
+import org.junit.jupiter.api.assertThrows
+import org.junit.jupiter.api.io.TempDir
+import java.nio.file.Path
+
+class SecurityTest {
+    @Test
+    fun `a token allows what is granted until it is revoked`(@TempDir dir: Path): Unit = runBlocking {
+        val cli = System.getProperty("distkv.cli")
+        runProcess(dir, cli, "certs", "ca", "ca")
+        runProcess(dir, cli, "certs", "node", "127.0.0.1", "--ca", "ca", "--out", "node")
+        runProcess(dir, cli, "certs", "client", "root", "--ca", "ca", "--out", "root")
+        Node.start(partitions = 1, settings = mapOf("tls_dir" to "$dir/node")).use { node ->
+            Client.connect(node.address, settings = mapOf("tls_dir" to "$dir/root")).use { root ->
+                root.addUser("ada")
+                root.addRole("shop")
+                root.grantRole("ada", "shop")
+                root.grantPrefix("shop", "shop/", Permission.READ_WRITE)
+                val settings = mapOf("tls_ca" to "$dir/ca/ca.crt", "token" to root.createToken("ada"))
+                val (users, roles) = root.accessList()
+                val grant = roles.single { it.name == "shop" }.grants.single()
+                assertEquals("shop/", grant.prefix.decodeToString())
+                assertEquals(Permission.READ_WRITE, grant.permission)
+
+                Client.connect(node.address, settings = settings).use { ada ->
+                    ada.put("shop/1", "tea")
+                    assertEquals("tea", ada.get("shop/1")?.decodeToString())
+                    assertThrows<DistkvException.PermissionDenied> { ada.get("other") }
+                    assertThrows<DistkvException.PermissionDenied> { ada.addUser("eve") }
+                    root.revokePrefix("shop", "shop/")
+                    assertThrows<DistkvException.PermissionDenied> { ada.get("shop/1") }
+                    root.revokeToken(users.single { it.name == "ada" }.tokens.single())
+                    assertThrows<DistkvException.Unauthenticated> { ada.get("shop/1") }
+                }
+                root.revokeRole("ada", "shop")
+                root.removeRole("shop")
+                root.removeUser("ada")
+                assertEquals(listOf("root"), root.accessList().users.map { it.name })
+            }
+        }
+    }
+}
