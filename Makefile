@@ -40,7 +40,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
-	test-polyglot conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -186,7 +186,7 @@ test: setup ## the tests that every change must pass, in every language (each al
 	@$(AT_ONCE) test-fixture test-c test-kotlin test-swift
 	@$(SUBMAKE) conformance
 
-test-full: test test-long test-injected test-sanitizers test-install test-polyglot compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, compatibility
+test-full: test test-long test-injected test-sanitizers test-install test-polyglot test-deploy compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, deployment, compatibility
 
 # The tests of whole clusters start what was built, not a second, unoptimized build of it. The
 # extension module has nothing for cargo to test: Python tests it. Always the same packages: others would
@@ -233,6 +233,9 @@ test-fixture: build
 compat: build kotlin-if-available $(SWIFT) ## test the released version's programs, clients and data against this version
 	$(PYTEST) tests/compat
 	@$(SUBMAKE) upgrade FROM=468ad0c
+
+test-deploy: build ## test certificate rotation, grpcurl, Prometheus and the files in examples/deploy
+	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" .venv/bin/python -m pytest --numprocesses=3 tests/deploy
 
 test-c: build
 	scripts/test-c.sh

@@ -1,0 +1,118 @@
+# Expects one job per cluster, with a name that starts with "distkv". Adjust the thresholds to your workload.
+groups:
+  - name: distkv
+    rules:
+      - alert: DistkvQuorumLost
+        expr: |
+          max by (job) (distkv_partitions_unavailable) > 0
+          or max by (job) (distkv_metadata_has_leader) == 0
+          or max by (job) (up{job=~"distkv.*"}) == 0
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: "A node of {{ $labels.job }} reaches no quorum, or all nodes are down"
+          description: Run `distkv members`, then restart or reconnect the missing nodes.
+
+      - alert: DistkvNodeDown
+        expr: up{job=~"distkv.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped"
+          description: Restart the node, or run `distkv remove` if it will not return.
+
+      - alert: DistkvNodeNotReady
+        expr: distkv_ready == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not ready"
+          description: Run `distkv health` and read the node's log.
+
+      - alert: DistkvUnderReplicated
+        expr: max by (job) (distkv_partitions_under_replicated) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions of {{ $labels.job }} lack replicas"
+          description: Run `distkv health`, and stop no other node until it passes.
+
+      - alert: DistkvReplicaLag
+        expr: distkv_replica_lag_entries > 10000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A follower of {{ $labels.instance }} is far behind"
+          description: Find it with `distkv health`, and check its disk and network.
+
+      - alert: DistkvCorruptReplica
+        expr: distkv_replicas_corrupt > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a corrupt replica"
+          description: Check the node's log and disk.
+
+      - alert: DistkvFrequentLeaderChanges
+        expr: |
+          sum by (job) (increase(distkv_leader_changes_total[10m]))
+          > 3 * (max by (job) (distkv_partitions) + 1)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Leaders of {{ $labels.job }} keep changing"
+          description: Check for slow disks and packet loss, or raise election_timeout.
+
+      - alert: DistkvHighErrorRate
+        expr: |
+          sum by (job) (rate(distkv_request_errors_total{kind=~"Unavailable|Timeout|Overloaded|Internal"}[5m]))
+          / sum by (job) (rate(distkv_requests_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 5% of the requests to {{ $labels.job }} fail"
+          description: Run `distkv health`, and check the error kinds on the dashboard.
+
+      - alert: DistkvSlowFsync
+        expr: histogram_quantile(0.99, rate(distkv_fsync_duration_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow"
+          description: Move other load off the disk, or use a faster one.
+
+      - alert: DistkvDiskLow
+        expr: distkv_disk_free_bytes < 2 * 1024 ^ 3 or distkv_disk_free_bytes < distkv_data_bytes / 5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is low on disk space"
+          description: Enlarge the disk, add nodes or delete keys.
+
+      - alert: DistkvDiskFull
+        expr: distkv_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes because its disk is full"
+          description: Free space or enlarge the disk.
+
+      - alert: DistkvCertificateExpiring
+        expr: distkv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within 14 days"
+          description: Replace tls.crt and tls.key. No restart is needed.
+
+      - alert: DistkvCaExpiring
+        expr: distkv_ca_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A CA that {{ $labels.instance }} trusts expires within 30 days"
+          description: Rotate the CA, then remove the old one from ca.crt.
+
+      - alert: DistkvTlsReloadFailed
+        expr: distkv_tls_reload_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejected its new TLS files"
+          description: Fix the file that its log names before the node next restarts.

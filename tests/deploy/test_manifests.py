@@ -1,0 +1,131 @@
+"""Checks the unit, the manifest and the Dockerfile, and runs their commands with local paths and addresses."""
+
+import json
+import re
+import shlex
+import tomllib
+
+import pytest
+import yaml
+from processes import require, run_unchecked, wait_until
+
+
+@pytest.fixture
+def manifest(examples):
+    return {item["kind"]: item for item in yaml.safe_load_all((examples / "kubernetes.yaml").read_text())}
+
+
+def serve_locally(node, arguments, environment, addresses):
+    """Starts a node as an example does. An address or path without a local replacement is a KeyError."""
+    local = addresses | {
+        "/var/lib/distkv": node.directory,
+        "/var/lib/distkv/data": node.directory / "data",
+        "/etc/distkv/tls": node.tls,
+    }
+
+    def localize(text):
+        return re.sub(r"[^=,]*[:/][^=,]*", lambda match: str(local[match[0]]), text)
+
+    command, *flags = map(localize, arguments)
+    assert command == "serve"
+    node.directory.mkdir()
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in environment.items():
+            patch.setenv(name, localize(value))
+        node.serve(node.binary, *flags, "--disk-reserve=0")
+
+
+def assert_serves_and_stops(cluster):
+    cluster.wait_healthy()
+    cluster.cli("put", "key", "value")
+    wait_until(lambda: all(node.metric("members") == 3 for node in cluster.nodes), "three members")
+    for node in cluster.nodes:
+        node.stop()
+        assert any(node.directory.iterdir())
+
+
+def test_systemd_accepts_the_unit(examples, node, tmp_path):
+    require("systemd-analyze")
+    unit = tmp_path / "distkv.service"
+    unit.write_text((examples / unit.name).read_text().replace("/usr/local/bin/distkv", f'"{node.binary}"'))
+    result = run_unchecked("systemd-analyze", "verify", unit)
+    assert result.returncode == 0, result.stderr
+    # An unknown directive is only a warning.
+    assert unit.name not in result.stderr
+
+
+def test_the_units_command_forms_a_cluster(examples, cluster):
+    def assignments(name):
+        return dict(re.findall(r"^(\w+)=(.*)$", (examples / name).read_text(), re.MULTILINE))
+
+    _, *arguments = shlex.split(assignments("distkv.service")["ExecStart"])
+    addresses = {}
+    for number, node in enumerate(cluster.nodes, 1):
+        addresses |= {f"10.0.0.{number}:7400": node.address, f"10.0.0.{number}:7480": node.http.address}
+    for number, node in enumerate(cluster.nodes, 1):
+        environment = assignments("distkv.env")
+        for name in "DISTKV_LISTEN", "DISTKV_HTTP_LISTEN":
+            environment[name] = environment[name].replace("10.0.0.1", f"10.0.0.{number}")
+        serve_locally(node, arguments, environment, addresses)
+    assert_serves_and_stops(cluster)
+
+
+def test_the_statefulsets_command_forms_a_cluster(manifest, cluster):
+    [container] = manifest["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+    ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+    live, ready = (container[probe]["httpGet"] for probe in ("livenessProbe", "readinessProbe"))
+    assert live["port"] == ready["port"] == "http"
+    pods = {f"distkv-{i}.distkv.test.svc:{ports['grpc']}": node.address for i, node in enumerate(cluster.nodes)}
+
+    def start_pod(index):
+        node, environment = cluster.nodes[index], {}
+        fields = {"metadata.name": f"distkv-{index}", "metadata.namespace": "test"}
+
+        def expand(text):
+            return re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], text)
+
+        for variable in container["env"]:
+            value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+            environment[variable["name"]] = expand(value)
+        own = {f"0.0.0.0:{ports['grpc']}": node.address, f"0.0.0.0:{ports['http']}": node.http.address}
+        serve_locally(node, map(expand, container["args"]), environment, pods | own)
+        wait_until(lambda: node.process.poll() is not None or node.http.status(live["path"]) == 200, "liveness")
+        assert node.process.poll() is None, node.log.read_text()
+
+    # A pod that waits for its peers is live, but not ready.
+    start_pod(0)
+    assert cluster.nodes[0].http.status(ready["path"]) == 503
+    start_pod(1)
+    start_pod(2)
+    wait_until(lambda: all(node.http.status(ready["path"]) == 200 for node in cluster.nodes), "readiness")
+    assert_serves_and_stops(cluster)
+    lines = [line for node in cluster.nodes for line in node.log.read_text().splitlines()]
+    assert [json.loads(line) for line in lines if not line.startswith("ready node=")]
+
+
+def test_the_manifest_is_consistent(manifest):
+    service, budget, statefulset = (
+        manifest[kind]["spec"] for kind in ("Service", "PodDisruptionBudget", "StatefulSet")
+    )
+    pod = statefulset["template"]
+    [container] = pod["spec"]["containers"]
+    for selector in service["selector"], budget["selector"]["matchLabels"], statefulset["selector"]["matchLabels"]:
+        assert selector == pod["metadata"]["labels"]
+    assert statefulset["serviceName"] == manifest["Service"]["metadata"]["name"]
+    assert [port["port"] for port in service["ports"]] == [port["containerPort"] for port in container["ports"]]
+    volumes = pod["spec"]["volumes"] + [claim["metadata"] for claim in statefulset["volumeClaimTemplates"]]
+    assert {mount["name"] for mount in container["volumeMounts"]} == {volume["name"] for volume in volumes}
+    # Bootstrapping needs all of these.
+    assert service["publishNotReadyAddresses"]
+    assert statefulset["podManagementPolicy"] == "Parallel"
+    assert f"--bootstrap-expect={statefulset['replicas']}" in container["args"]
+
+
+def test_the_dockerfile_matches_the_workspace_and_manifest(examples, manifest):
+    dockerfile = (examples / "Dockerfile").read_text()
+    workspace = tomllib.loads((examples / "../../Cargo.toml").read_text())["workspace"]
+    package = tomllib.loads((examples / "../standalone/Cargo.toml").read_text())["package"]
+    security = manifest["StatefulSet"]["spec"]["template"]["spec"]["securityContext"]
+    assert f"FROM rust:{workspace['package']['rust-version']}-" in dockerfile
+    assert f"-p {package['name']} " in dockerfile
+    assert f"USER {security['runAsUser']}:{security['runAsGroup']}\n" in dockerfile
