@@ -22,11 +22,13 @@
 #ifndef DISTKV_HPP
 #define DISTKV_HPP
 
+#include "distkv/access.hpp"
 #include "distkv/batch.hpp"
 #include "distkv/bytes.hpp"
 #include "distkv/client.hpp"
 #include "distkv/error.hpp"
 #include "distkv/future.hpp"
+#include "distkv/log.hpp"
 #include "distkv/node.hpp"
 #include "distkv/options.hpp"
 #include "distkv/scan.hpp"

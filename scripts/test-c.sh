@@ -88,7 +88,7 @@ header_alone() {
 
 memcheck() {
     timeout --foreground 300 valgrind --quiet --suppressions="$repo/bindings/c/distkv.supp" --leak-check=full --show-leak-kinds=definite,indirect,possible \
-        --errors-for-leak-kinds=definite,indirect,possible --error-exitcode=9 "$@"
+        --errors-for-leak-kinds=definite,indirect,possible --num-callers=30 --error-exitcode=9 "$@"
 }
 # Whether a check ends a faulty program with its own exit code, and says what it found.
 caught() { # CODE WORDS COMMAND...
@@ -116,6 +116,17 @@ for fault in leak:'definitely lost':LeakSanitizer use_after_free:'Invalid read':
     attempt "$source compiles, sanitized" compile "$repo/$source" "$work/faulty" "${sanitize[@]}" &&
         attempt "$source is caught by the sanitizer" caught 23 "$sanitizer_says" "$work/faulty" || true
 done
+
+certificates() {
+    local certs=("$dist/bin/distkv" certs)
+    "${certs[@]}" ca ca &&
+        "${certs[@]}" node 127.0.0.1 --ca ca --out "$TEST_CERTS/node" &&
+        "${certs[@]}" client root --ca ca --out "$TEST_CERTS/root" &&
+        "${certs[@]}" client alice --ca ca --out "$TEST_CERTS/alice"
+}
+export TEST_CERTS=$work/certs
+mkdir "$TEST_CERTS"
+attempt 'certificates for the TLS tests' certificates || true
 
 # With the programs of the manuals.
 mkdir "$work/docs"

@@ -7,7 +7,8 @@
  *
  * Errors: a function that can fail returns a distkv_error *, NULL on success; free it with
  * distkv_error_free. After a failure every output argument is zero (NULL, false, 0). Passing NULL for a
- * required pointer returns DISTKV_INVALID_ARGUMENT with the argument's name; it never crashes.
+ * required pointer returns DISTKV_INVALID_ARGUMENT with the argument's name; it never crashes. With TLS,
+ * any call over the network may also return DISTKV_UNAUTHENTICATED or DISTKV_PERMISSION_DENIED.
  *
  * Handles (distkv_options, distkv_node, distkv_client, distkv_scan, distkv_batch, distkv_answers,
  * distkv_future, distkv_bytes, distkv_error) are allocated by the library. Free each exactly once with its

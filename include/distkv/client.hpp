@@ -15,6 +15,7 @@
 #include <utility>
 #include <vector>
 
+#include "access.hpp"
 #include "batch.hpp"
 #include "bytes.hpp"
 #include "error.hpp"
@@ -27,7 +28,8 @@ namespace distkv {
 
 /// A client: the verbs, over a node in this process (node::client) or over the network. Keys have 1 byte to 16 KiB,
 /// values up to 8 MiB. A change is safe on a majority of the key's replicas when its call returns.
-class client {
+/// The methods for users, roles and tokens are in access.hpp.
+class client : public detail::access_methods<client> {
 public:
     /// Connects to a cluster, and blocks until a member has answered. `endpoints` are members to ask, "HOST:PORT",
     /// several separated by commas. The timeout (default: 5 s) is also that of the client's calls.
@@ -427,9 +429,7 @@ private:
     }
     static result<std::string> take_json(const distkv_future *from)
     {
-        distkv_bytes *json = nullptr;
-        distkv_error *failure = distkv_future_get_json(from, &json);
-        return detail::outcome(failure, detail::to_text(json));
+        return detail::take_string<distkv_future_get_json>(from);
     }
 
     struct free {

@@ -6,8 +6,10 @@
 #include <chrono>
 #include <memory>
 #include <optional>
+#include <string>
 #include <utility>
 
+#include "bytes.hpp"
 #include "error.hpp"
 #include "settings.hpp"
 
@@ -97,6 +99,14 @@ future<T> begin(settings &&settings, result<T> (*take)(const distkv_future *), B
 inline result<void> take_nothing(const distkv_future *from)
 {
     return outcome(distkv_future_error(from));
+}
+
+template <distkv_error *(*Get)(const distkv_future *, distkv_bytes **)>
+result<std::string> take_string(const distkv_future *from)
+{
+    distkv_bytes *text = nullptr;
+    distkv_error *failure = Get(from, &text);
+    return outcome(failure, to_text(text));
 }
 
 } // namespace detail

@@ -4,6 +4,7 @@
 #define DISTKV_NODE_HPP
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "client.hpp"
@@ -37,6 +38,26 @@ public:
     result<std::string> cluster() const { return text(distkv_node_cluster); }
     /// What others are told to dial, "HOST:PORT".
     result<std::string> address() const { return text(distkv_node_address); }
+
+    /// Where it serves metrics and probes, "IP:PORT"; nothing without the setting "http_listen".
+    result<std::optional<std::string>> http_address() const
+    {
+        const char *found = nullptr;
+        distkv_error *failure = distkv_node_http_address(handle_.get(), &found);
+        return detail::outcome(failure, found != nullptr ? std::optional<std::string>(found) : std::nullopt);
+    }
+
+    /// The node's metrics in the Prometheus text format.
+    result<std::string> metrics() const
+    {
+        distkv_bytes *found = nullptr;
+        distkv_error *failure = distkv_node_metrics(handle_.get(), &found);
+        return detail::outcome(failure, detail::to_text(found));
+    }
+    future<std::string> metrics_async() const
+    {
+        return {distkv_node_metrics_async(handle_.get()), detail::take_string<distkv_future_get_text>};
+    }
 
     /// A client over this node, with no network between them. Once the node is closed, it answers errc::closed.
     result<distkv::client> client() const

@@ -341,7 +341,7 @@ fn tune(client: *const distkv_client, options: *const distkv_options) -> Result<
 }
 
 /// Waits for a report, and gives it out as JSON.
-fn report<T: serde::Serialize + Send + 'static>(
+pub(crate) fn report<T: serde::Serialize + Send + 'static>(
     json: *mut *mut distkv_bytes,
     ask: impl FnOnce() -> Result<Op<T>>,
 ) -> *mut distkv_error {
@@ -352,7 +352,7 @@ fn report<T: serde::Serialize + Send + 'static>(
     })
 }
 
-fn write<T: serde::Serialize>(value: T) -> Result<Bytes> {
+pub(crate) fn write<T: serde::Serialize>(value: T) -> Result<Bytes> {
     serde_json::to_vec(&value)
         .map(Bytes::from)
         .map_err(|error| Error::internal("a report cannot be written as json").because(error))

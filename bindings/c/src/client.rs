@@ -37,7 +37,8 @@ impl distkv_client {
 /// @param options     The client's settings, NULL for the defaults. Read during the call only.
 /// @param client      Receives the client, NULL on failure. Free it with distkv_client_free.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT (an address that does not parse), DISTKV_UNAVAILABLE (no member
-/// responded in time), DISTKV_UNSUPPORTED (the library is older than the header), DISTKV_INTERNAL. Thread-safe.
+/// responded in time), DISTKV_UNAUTHENTICATED (a certificate or token was rejected), DISTKV_PERMISSION_DENIED,
+/// DISTKV_UNSUPPORTED (the library is older than the header), DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_open_v(
     api_version: u32,
@@ -73,7 +74,7 @@ fn open(
 ) -> Result<Op<Client>> {
     version::check(api_version)?;
     let endpoints = bytes::text(endpoints, "endpoints")?;
-    Ok(Client::connect(&endpoints, distkv_options::for_client(options)))
+    Ok(distkv_options::for_client(options).connect(&endpoints))
 }
 
 /// Sets the value of a key, and blocks until the write is committed by a quorum of the key's replicas.

@@ -219,8 +219,8 @@ pub extern "C" fn distkv_future_get_answers(
 }
 
 /// Takes the result of distkv_client_status_json_async, distkv_client_members_json_async,
-/// distkv_client_ring_json_async, distkv_client_plan_json_async or distkv_client_tune_async. Blocks until the
-/// future is complete.
+/// distkv_client_ring_json_async, distkv_client_plan_json_async, distkv_client_access_list_json_async or
+/// distkv_client_tune_async. Blocks until the future is complete.
 ///
 /// @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.
@@ -234,6 +234,25 @@ pub extern "C" fn distkv_future_get_json(
     guard::call(|| {
         let out = Out::required(json, "json", ptr::null_mut())?;
         out.set(handles::give(distkv_bytes::new(distkv_future::take::<Bytes>(future)?)));
+        Ok(())
+    })
+}
+
+/// Takes the result of distkv_client_create_token_async or distkv_node_metrics_async. Blocks until the future is
+/// complete. Since API version 3.
+///
+/// @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+///             distkv_bytes_free.
+/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+/// Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_text(
+    future: *const distkv_future,
+    text: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::required(text, "text", ptr::null_mut())?;
+        out.set(handles::give(distkv_bytes::new(distkv_future::take::<String>(future)?.into())));
         Ok(())
     })
 }

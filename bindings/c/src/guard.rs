@@ -1,5 +1,5 @@
 //! Catches panics in every export, so that none unwinds into C, and detects calls from a forked child.
-#![allow(unsafe_code, reason = "registers a fork handler with the C library")]
+#![allow(unsafe_code, reason = "registers fork and exit handlers with the C library")]
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -39,6 +39,16 @@ pub(crate) fn answer<T>(otherwise: T, work: impl FnOnce() -> T) -> T {
 pub(crate) fn wait<T: Send + 'static>(begin: impl FnOnce() -> Result<Op<T>>) -> Result<T> {
     may_wait()?;
     begin()?.wait()
+}
+
+/// Registers a function to run in `exit`.
+///
+/// # Errors
+/// `Internal` if the C library refuses it.
+pub(crate) fn at_exit(handler: extern "C" fn()) -> Result<()> {
+    // SAFETY: the handler is a function of this library, which is never unmapped.
+    let failed = unsafe { libc::atexit(handler) };
+    if failed == 0 { Ok(()) } else { Err(Error::internal("cannot register an exit handler")) }
 }
 
 fn panicked(payload: &(dyn Any + Send)) -> Error {
@@ -84,6 +94,11 @@ impl Process {
     /// Whether this is still that process, and not a child of it.
     pub(crate) fn is_current(self) -> bool {
         self.0 == FORKS.load(Ordering::Relaxed)
+    }
+
+    /// A number that is higher in a forked child than in its parent.
+    pub(crate) fn generation(self) -> u64 {
+        self.0
     }
 
     /// A process that this one is not, as a child sees its parent.

@@ -50,4 +50,8 @@ pub mod many;
 
 pub mod administration;
 
+pub mod access;
+
 pub mod future;
+
+pub mod log;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kvcore::api::{Error, Kind, Node, Op, Result, may_wait};
 
+use crate::bytes::distkv_bytes;
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::distkv_future;
@@ -21,6 +22,7 @@ pub struct distkv_node {
     id: CString,
     cluster: CString,
     address: CString,
+    http_address: Option<CString>,
 }
 
 impl distkv_node {
@@ -29,6 +31,7 @@ impl distkv_node {
             id: bytes::for_c(node.id().to_string()),
             cluster: bytes::for_c(node.cluster().to_string()),
             address: bytes::for_c(node.address()),
+            http_address: node.http_address().map(bytes::for_c),
             node: Slot::new("node", node)?,
         })
     }
@@ -90,7 +93,7 @@ pub extern "C" fn distkv_node_id(
     node: *const distkv_node,
     id: *mut *const c_char,
 ) -> *mut distkv_error {
-    tell(node, id, "id", |node| &node.id)
+    tell(node, id, "id", |node| Some(&node.id))
 }
 
 /// The id of the cluster the node belongs to: 32 hexadecimal digits, NUL-terminated.
@@ -102,7 +105,7 @@ pub extern "C" fn distkv_node_cluster(
     node: *const distkv_node,
     cluster: *mut *const c_char,
 ) -> *mut distkv_error {
-    tell(node, cluster, "cluster", |node| &node.cluster)
+    tell(node, cluster, "cluster", |node| Some(&node.cluster))
 }
 
 /// The address advertised to other nodes and clients: "HOST:PORT", NUL-terminated.
@@ -114,7 +117,47 @@ pub extern "C" fn distkv_node_address(
     node: *const distkv_node,
     address: *mut *const c_char,
 ) -> *mut distkv_error {
-    tell(node, address, "address", |node| &node.address)
+    tell(node, address, "address", |node| Some(&node.address))
+}
+
+/// The address of /metrics, /livez and /readyz: "IP:PORT", NUL-terminated. Since API version 3.
+///
+/// @param address Receives the text, or NULL without the option "http_listen". It belongs to the node and is
+///                valid until distkv_node_free.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_node_http_address(
+    node: *const distkv_node,
+    address: *mut *const c_char,
+) -> *mut distkv_error {
+    tell(node, address, "address", |node| node.http_address.as_ref())
+}
+
+/// Returns the node's metrics in the Prometheus text format, with or without "http_listen". Since API version 3.
+///
+/// @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+///             distkv_bytes_free.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
+/// DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_node_metrics(
+    node: *const distkv_node,
+    text: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::required(text, "text", ptr::null_mut())?;
+        let metrics = guard::wait(|| Ok(distkv_node::get(node)?.metrics()))?;
+        out.set(handles::give(distkv_bytes::new(metrics.into())));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_node_metrics.
+///
+/// @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_node_metrics_async(node: *const distkv_node) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_node::get(node)?.metrics()), Ok)
 }
 
 /// Creates an in-process client of this node.
@@ -241,13 +284,13 @@ fn tell(
     node: *const distkv_node,
     place: *mut *const c_char,
     name: &'static str,
-    what: impl FnOnce(&distkv_node) -> &CString,
+    what: impl FnOnce(&distkv_node) -> Option<&CString>,
 ) -> *mut distkv_error {
     guard::call(|| {
         let out = Out::required(place, name, ptr::null())?;
         out.set(handles::look(node, "node", |node| {
             node.node.get()?;
-            Ok(what(node).as_ptr())
+            Ok(what(node).map_or(ptr::null(), |text| text.as_ptr()))
         })?);
         Ok(())
     })

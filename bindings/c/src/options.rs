@@ -5,8 +5,8 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, ClientOptions, Error, Kind, NodeOptions, Result, Retune, ScanOptions, Setting,
-    SettingScope, SettingType, Settings,
+    CallOptions, Error, Kind, NodeOptions, Result, Retune, ScanOptions, Setting, SettingScope,
+    SettingType, Settings,
 };
 
 use crate::error::distkv_error;
@@ -34,9 +34,9 @@ impl distkv_options {
     }
 
     /// What a client is connected with.
-    pub(crate) fn for_client(options: *const distkv_options) -> ClientOptions {
+    pub(crate) fn for_client(options: *const distkv_options) -> Settings {
         handles::look_if_any(options, |options| {
-            options.map_or_else(ClientOptions::default, |options| options.settings.client_options())
+            options.map_or_else(Settings::default, |options| options.settings.clone())
         })
     }
 
@@ -84,8 +84,9 @@ pub extern "C" fn distkv_options_free(options: *mut distkv_options) {
 
 /// Sets a node or client option by name, replacing any earlier value. Since API version 2.
 ///
-/// @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit"; or
-///              "timeout", which applies to opening a client and becomes the default for its operations.
+/// @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit". For a
+///              client: "tls_dir", "tls_ca", "tls_cert", "tls_key", "token", or "timeout", which applies to
+///              opening it and becomes the default for its operations.
 /// @param value The value as text: "true" or "false", a number, seconds ("0.5"), a size ("512MiB"), addresses
 ///              separated by commas, a string or a path. It is copied. Ranges are validated on opening.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT for a malformed value or an unknown name; the message then lists

@@ -75,7 +75,7 @@ fn every_setting_arrives() {
     assert_eq!(config.start_timeout, Duration::from_millis(1500));
     config.validate().unwrap();
 
-    let client = distkv_options::for_client(options);
+    let client = distkv_options::for_client(options).client_options();
     assert_eq!(client.timeout, Duration::from_millis(1500));
     assert_eq!(client.connect_timeout, Duration::from_millis(1500));
     assert_eq!(distkv_options::for_call(options).timeout, Some(Duration::from_millis(1500)));
@@ -87,7 +87,10 @@ fn no_options_are_the_defaults() {
     let config = distkv_options::for_node(ptr::null()).unwrap();
     assert_eq!(config.listen, NodeOptions::default().listen);
     assert_eq!(config.start_timeout, NodeOptions::default().start_timeout);
-    assert_eq!(distkv_options::for_client(ptr::null()).timeout, ClientOptions::default().timeout);
+    assert_eq!(
+        distkv_options::for_client(ptr::null()).client_options().timeout,
+        kvcore::api::ClientOptions::default().timeout
+    );
     assert_eq!(distkv_options::for_call(ptr::null()).timeout, None);
     assert_eq!(distkv_options::for_scan(ptr::null()).timeout, None);
     assert_eq!(distkv_options::for_tuning(ptr::null()), Retune::default());
@@ -156,6 +159,9 @@ fn options_are_set_by_name() {
     assert_eq!(config.storage.memory_limit, 64 << 20);
     assert_eq!(config.data_dir.unwrap().as_os_str().as_encoded_bytes(), b"/\xff");
     assert_eq!(config.join, ["a:1", "b:2", "c:3"]);
-    assert_eq!(distkv_options::for_client(options).timeout, Duration::from_millis(1500));
+    assert_eq!(
+        distkv_options::for_client(options).client_options().timeout,
+        Duration::from_millis(1500)
+    );
     distkv_options_free(options);
 }

@@ -129,6 +129,13 @@ static void options(void)
 {
     distkv_node *node = POISON;
     distkv_options *options = distkv_options_new();
+    NULL_NAMED("options", distkv_options_set(NULL, "zone", "a"));
+    NULL_NAMED("name", distkv_options_set(options, NULL, "a"));
+    NULL_NAMED("value", distkv_options_set(options, "token", NULL));
+    NULL_NAMED("value", distkv_options_set(options, "tls_dir", NULL));
+    EXPECT(DISTKV_INVALID_ARGUMENT, "tls_dir", distkv_options_set(options, "tls", "a"));
+    EXPECT(DISTKV_INVALID_ARGUMENT, "UTF-8", distkv_options_set(options, "token", "\xff"));
+    EXPECT(DISTKV_INVALID_ARGUMENT, "true or false", distkv_options_set(options, "bootstrap", "1"));
     NULL_NAMED("listen", distkv_options_set_listen(options, NULL));
     EXPECT(DISTKV_INVALID_ARGUMENT, "zone", distkv_options_set_zone(options, "\xff"));
     EXPECT(DISTKV_INVALID_ARGUMENT, "65600", distkv_options_set_partitions(options, 65600));
@@ -138,6 +145,36 @@ static void options(void)
     EXPECT(DISTKV_INVALID_ARGUMENT, "consistency", distkv_options_set_consistency(options, 3));
     EXPECT(DISTKV_INVALID_ARGUMENT, "prefer", distkv_options_set_prefer(options, -1));
     distkv_options_free(options);
+}
+
+static void access_and_monitoring(distkv_node *node, distkv_client *client)
+{
+    distkv_slice lost = {NULL, 3}, absurd = {(const uint8_t *)"k", SIZE_MAX};
+    distkv_bytes *token = POISON;
+    const char *address = POISON;
+
+    NULL_NAMED("client", distkv_client_add_user(NULL, "u", NULL));
+    NULL_NAMED("user", distkv_client_remove_user(client, NULL, NULL));
+    NULL_NAMED("role", distkv_client_add_role(client, NULL, NULL));
+    NULL_NAMED("role", distkv_client_remove_role(client, NULL, NULL));
+    NULL_NAMED("role", distkv_client_grant_role(client, "u", NULL, NULL));
+    NULL_NAMED("user", distkv_client_revoke_role(client, NULL, "r", NULL));
+    NULL_NAMED("prefix", distkv_client_revoke_prefix(client, "r", lost, NULL));
+    EXPECT(DISTKV_TOO_LARGE, "prefix", distkv_client_revoke_prefix(client, "r", absurd, NULL));
+    EXPECT(DISTKV_INVALID_ARGUMENT, "permission=`0`",
+           distkv_client_grant_prefix(client, "r", nothing, 0, NULL));
+    NULL_NAMED("user", distkv_client_create_token(client, NULL, NULL, &token));
+    CHECK(token == NULL);
+    NULL_NAMED("token", distkv_client_create_token(client, "u", NULL, NULL));
+    NULL_NAMED("id", distkv_client_revoke_token(client, NULL, NULL));
+    NULL_NAMED("json", distkv_client_access_list_json(client, NULL, NULL));
+    NULL_NAMED("future", distkv_future_get_text(NULL, &token));
+    NULL_NAMED("text", distkv_node_metrics(node, NULL));
+    NULL_NAMED("address", distkv_node_http_address(node, NULL));
+    OK(distkv_node_http_address(node, &address));
+    CHECK(address == NULL);
+    NULL_NAMED("callback", distkv_log_set_callback(DISTKV_LOG_INFO, NULL, NULL, NULL));
+    OK(distkv_log_clear_callback());
 }
 
 static void sizes(distkv_client *client)
@@ -260,6 +297,7 @@ int main(void)
     options();
     nulls(node, client);
     nulls_among_many(client);
+    access_and_monitoring(node, client);
     sizes(client);
     after_close(node, client);
 

@@ -12,7 +12,8 @@ fn read(path: &str) -> String {
 }
 
 /// What constants begin with that are choices, and not errors.
-const CHOICES: [&str; 2] = ["DISTKV_CONSISTENCY_", "DISTKV_PREFER_"];
+const CHOICES: [&str; 4] =
+    ["DISTKV_ACCESS_", "DISTKV_LOG_", "DISTKV_CONSISTENCY_", "DISTKV_PREFER_"];
 
 /// `InvalidArgument` becomes `DISTKV_INVALID_ARGUMENT`.
 fn constant(kind: &str) -> String {
