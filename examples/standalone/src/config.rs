@@ -1,30 +1,35 @@
-//! The flags and the TOML file of `distkv serve`, both derived from the core's table of settings.
+//! The flags, environment variables and TOML file of `distkv serve`, all derived from the core's table of settings.
 //!
-//! A flag overrides the file, and the file overrides the default. The CLI adds `in_memory` and has its own defaults
-//! for `listen` and `data_dir`.
+//! A flag overrides the environment, which overrides the file. The CLI adds `in_memory` and `log_format`, and has its
+//! own defaults for `listen` and `data_dir`.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 
-use clap::builder::{BoolValueParser, PathBufValueParser, TypedValueParser};
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use clap::builder::{BoolValueParser, EnumValueParser, PathBufValueParser, TypedValueParser};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, ValueEnum};
 use kvcore::api::{
     self, Error, Kind, NodeOptions, Result, Setting, SettingScope, SettingType, SettingValue,
 };
 use toml::{Spanned, Value};
 
+use crate::args::environment::variable;
 use crate::args::seconds::Seconds;
+use crate::logging::LogFormat;
 
 const DATA_DIR: &str = "data_dir";
 const IN_MEMORY: &str = "in_memory";
+const LOG_FORMAT: &str = "log_format";
 const DEFAULTS: [(&str, &str); 2] = [("listen", "127.0.0.1:7400"), (DATA_DIR, "./distkv-data")];
 
-/// The settings given by flags or by a file.
+/// The settings given by flags, by the environment or by a file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Settings {
     values: BTreeMap<&'static str, SettingValue>,
     in_memory: Option<bool>,
+    log_format: Option<LogFormat>,
 }
 
 impl Settings {
@@ -57,29 +62,78 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Reads the environment through `get`, which takes the name of a setting.
+    ///
+    /// # Errors
+    /// `InvalidArgument` naming the variable that has a bad value.
+    pub fn from_environment(get: impl Fn(&str) -> Option<OsString>) -> Result<Settings> {
+        let mut settings = Settings::default();
+        for name in names() {
+            let Some(value) = get(name) else { continue };
+            settings.insert_variable(name, value).map_err(|reason| {
+                Error::new(Kind::InvalidArgument, format!("invalid environment variable: {reason}"))
+                    .with("variable", variable(name))
+            })?;
+        }
+        Ok(settings)
+    }
+
+    fn insert_variable(&mut self, name: &str, value: OsString) -> std::result::Result<(), String> {
+        let text = value.to_str().ok_or("the value must be UTF-8");
+        match name {
+            IN_MEMORY => {
+                self.in_memory = Some(text?.parse().map_err(|_| "the value must be true or false")?)
+            }
+            LOG_FORMAT => self.log_format = Some(parse_log_format(text?)?),
+            _ => {
+                let setting =
+                    Setting::find(SettingScope::Node, name).map_err(|error| error.to_string())?;
+                let typed = match setting.value_type() {
+                    SettingType::Path => SettingValue::Path(value.into()),
+                    _ => from_text(setting, text?)?,
+                };
+                self.values.insert(setting.name, typed);
+            }
+        }
+        Ok(())
+    }
+
     fn insert(&mut self, key: &str, value: &Value) -> std::result::Result<(), String> {
+        if key == LOG_FORMAT {
+            self.log_format = Some(parse_log_format(value.as_str().unwrap_or_default())?);
+            return Ok(());
+        }
         if key == IN_MEMORY {
             self.in_memory = Some(value.as_bool().ok_or("`in_memory` must be true or false")?);
             return Ok(());
         }
         let setting = Setting::find(SettingScope::Node, key).map_err(|_| {
-            let known: Vec<_> = Setting::all(SettingScope::Node).map(|row| row.name).collect();
-            format!("unknown field `{key}`, expected `{}` or `{IN_MEMORY}`", known.join("`, `"))
+            let known: Vec<_> = names().collect();
+            format!("unknown field `{key}`, expected one of `{}`", known.join("`, `"))
         })?;
         self.values.insert(setting.name, from_toml(setting, value)?);
         Ok(())
     }
 
-    /// Merges these settings with those of `file`, which they override.
+    /// Merges these settings with those of a `lower` source, which they override.
     #[must_use]
-    pub fn over(self, mut file: Settings) -> Settings {
-        // A flag that chooses disk or memory overrides both keys of the file.
+    pub fn over(self, mut lower: Settings) -> Settings {
+        // A choice of disk or memory overrides both keys of the lower source.
         if self.values.contains_key(DATA_DIR) || self.in_memory == Some(true) {
-            file.values.remove(DATA_DIR);
-            file.in_memory = None;
+            lower.values.remove(DATA_DIR);
+            lower.in_memory = None;
         }
-        file.values.extend(self.values);
-        Settings { values: file.values, in_memory: self.in_memory.or(file.in_memory) }
+        lower.values.extend(self.values);
+        Settings {
+            values: lower.values,
+            in_memory: self.in_memory.or(lower.in_memory),
+            log_format: self.log_format.or(lower.log_format),
+        }
+    }
+
+    /// The format of the log.
+    pub fn log_format(&self) -> LogFormat {
+        self.log_format.unwrap_or_default()
     }
 
     /// Builds the node's configuration.
@@ -110,8 +164,15 @@ impl Args for Settings {
     fn augment_args(command: Command) -> Command {
         let in_memory = switch(Arg::new(IN_MEMORY).long("in-memory").value_name("BOOL"))
             .value_parser(BoolValueParser::new())
-            .help("Keep all data in memory; it is lost when the node stops");
-        command.args(Setting::all(SettingScope::Node).map(flag)).arg(in_memory)
+            .help(
+                "Keep all data in memory; it is lost when the node stops [env: DISTKV_IN_MEMORY]",
+            );
+        let log_format = Arg::new(LOG_FORMAT)
+            .long("log-format")
+            .value_name("FORMAT")
+            .value_parser(EnumValueParser::<LogFormat>::new())
+            .help("Format of the log on stderr [env: DISTKV_LOG_FORMAT] [default: text]");
+        command.args(Setting::all(SettingScope::Node).map(flag)).arg(in_memory).arg(log_format)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -128,7 +189,11 @@ impl FromArgMatches for Settings {
             };
             Some((setting.name, value))
         });
-        Ok(Settings { values: values.collect(), in_memory: matches.get_one(IN_MEMORY).copied() })
+        Ok(Settings {
+            values: values.collect(),
+            in_memory: matches.get_one(IN_MEMORY).copied(),
+            log_format: matches.get_one(LOG_FORMAT).copied(),
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> clap::error::Result<()> {
@@ -137,13 +202,21 @@ impl FromArgMatches for Settings {
     }
 }
 
+fn names() -> impl Iterator<Item = &'static str> {
+    Setting::all(SettingScope::Node).map(|row| row.name).chain([IN_MEMORY, LOG_FORMAT])
+}
+
+fn parse_log_format(text: &str) -> std::result::Result<LogFormat, &'static str> {
+    LogFormat::from_str(text, false).map_err(|_| "`log_format` must be text or json")
+}
+
 fn flag(setting: &'static Setting) -> Arg {
     let default = DEFAULTS.iter().find(|(name, _)| *name == setting.name);
     let default = default.map_or(setting.default, |(_, text)| text);
     let arg = Arg::new(setting.name)
         .long(setting.name.replace('_', "-"))
         .value_name(setting.value_name)
-        .help(format!("{} [default: {default}]", setting.help));
+        .help(format!("{} [env: {}] [default: {default}]", setting.help, variable(setting.name)));
     match setting.value_type() {
         SettingType::Bool => {
             switch(arg).value_parser(BoolValueParser::new().map(SettingValue::Bool))

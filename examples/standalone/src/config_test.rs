@@ -42,6 +42,15 @@ const EVERYTHING: &str = r#"
     disk_reserve = 0
     snapshot_rate = 1048576
     compaction_rate = "10MB"
+    tls_dir = "/tls"
+    tls_ca = "/ca.pem"
+    tls_cert = "/cert.pem"
+    tls_key = "/key.pem"
+    allow_plaintext = true
+    same_user_only = true
+    http_listen = "127.0.0.1:3"
+    disable_request_metrics = true
+    log_format = "json"
 "#;
 
 #[test]
@@ -68,8 +77,36 @@ fn a_file_says_what_flags_say() {
         "--disk-reserve=0",
         "--snapshot-rate=1MiB",
         "--compaction-rate=10000000",
+        "--tls-dir=/tls",
+        "--tls-ca=/ca.pem",
+        "--tls-cert=/cert.pem",
+        "--tls-key=/key.pem",
+        "--allow-plaintext=true",
+        "--same-user-only=true",
+        "--http-listen=127.0.0.1:3",
+        "--disable-request-metrics=true",
+        "--log-format=json",
     ]);
     assert_eq!(file(EVERYTHING).unwrap(), said);
+}
+
+#[test]
+fn every_key_can_come_from_the_environment() {
+    let environment = Settings::from_environment(|name| {
+        let start = format!("{name} = ");
+        let value = EVERYTHING.lines().find_map(|line| line.trim().strip_prefix(start.as_str()))?;
+        Some(value.replace(['"', '[', ']'], "").into())
+    });
+    assert_eq!(environment.unwrap(), file(EVERYTHING).unwrap());
+}
+
+#[test]
+fn a_bad_variable_is_named() {
+    for bad in ["partitions", "bootstrap", "start_timeout", IN_MEMORY, LOG_FORMAT] {
+        let error =
+            Settings::from_environment(|name| (name == bad).then(|| "x".into())).unwrap_err();
+        assert!(error.message().contains(&variable(bad)), "{error}");
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //!
 //! It uses only `kvcore::api`, like any other host. `serve` starts a node, prints one ready line to stdout, and
 //! closes the node on a signal or after it leaves the cluster. `verify` and `inspect` read a stopped node's data
-//! directory; `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
+//! directory; `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
 //! `status --watch`, `dump` and `load` run until their work is complete.
 //!
 //! Guarantees for scripts: stdout carries only results. Errors go to stderr as `error: Kind: message`. The exit
@@ -91,6 +91,18 @@ enum Command {
     /// Show or raise the feature level, after upgrading the nodes.
     #[command(subcommand)]
     Upgrade(commands::upgrade::Upgrade),
+    /// Create a CA, and certificates for nodes and clients.
+    #[command(subcommand)]
+    Certs(commands::security::certs::Certs),
+    /// Manage users and their roles.
+    #[command(subcommand)]
+    User(commands::security::access::User),
+    /// Manage roles and their permissions on key prefixes.
+    #[command(subcommand)]
+    Role(commands::security::access::Role),
+    /// Create and revoke tokens, which identify users without a client certificate.
+    #[command(subcommand)]
+    Token(commands::security::access::Token),
     /// Check the data directory of a stopped node; exit 1 on corruption.
     #[cfg(feature = "rocksdb")]
     Verify(commands::offline::Verify),
@@ -136,6 +148,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Pause(pause) => pause.run(),
         Command::Resume(resume) => resume.run(),
         Command::Upgrade(upgrade) => upgrade.run(),
+        Command::Certs(certs) => certs.run(),
+        Command::User(user) => user.run(),
+        Command::Role(role) => role.run(),
+        Command::Token(token) => token.run(),
         #[cfg(feature = "rocksdb")]
         Command::Verify(verify) => verify.run(),
         #[cfg(feature = "rocksdb")]
@@ -143,11 +159,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Completion(completion) => completion.run(),
         Command::Man(manual) => manual.run(),
     };
-    match outcome {
-        Ok(code) => u8::from(code != ExitCode::SUCCESS),
-        Err(error) => {
-            output::report::say(&format!("error: {}: {error}", error.kind()));
-            1
-        }
-    }
+    let error = outcome.as_ref().err().map(|error| format!("error: {}: {error}", error.kind()));
+    logging::end(error.as_deref());
+    outcome.map_or(1, |code| u8::from(code != ExitCode::SUCCESS))
 }

@@ -3,10 +3,14 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use kvcore::api::{CallOptions, Client, ClientOptions, Result};
+use kvcore::api::{CallOptions, Client, Result, SettingScope, Settings};
 
+use super::credentials::Credentials;
 use super::seconds::Seconds;
 use crate::logging;
+
+const ENDPOINTS_VARIABLE: &str = "DISTKV_ENDPOINTS";
+const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7400";
 
 /// Connection flags.
 #[derive(Args)]
@@ -14,28 +18,35 @@ pub struct Target {
     /// Addresses of cluster members; one reachable member is enough
     #[arg(
         long,
-        env = "DISTKV_ENDPOINTS",
+        env = ENDPOINTS_VARIABLE,
         value_name = "HOST:PORT,..",
-        default_value = "127.0.0.1:7400"
+        default_value = DEFAULT_ENDPOINTS
     )]
     endpoints: String,
     /// Timeout of the command; applies per request if the command waits, watches or processes many keys
     #[arg(long, value_name = "SECONDS", default_value = "5")]
     timeout: Seconds,
+    #[command(flatten)]
+    credentials: Credentials,
 }
 
 impl Target {
     /// A client, and what is left of the time for the call.
     ///
     /// # Errors
-    /// Those of [`Client::connect`]; `InvalidArgument` for a log filter that does not parse.
+    /// Those of [`Settings::connect`]; `InvalidArgument` for a log filter that does not parse.
     pub fn connect(&self) -> Result<(Client, CallOptions)> {
         logging::begin("off")?;
         let timeout = Duration::from(self.timeout);
         let until = Instant::now() + timeout;
-        let options =
-            ClientOptions { timeout, connect_timeout: timeout, ..ClientOptions::default() };
-        let client = Client::connect(&self.endpoints, options).wait()?;
+        let mut settings = Settings::new(SettingScope::Client);
+        settings.set("timeout", timeout)?;
+        self.credentials.apply(&mut settings)?;
+        // clap takes an empty variable for a value.
+        let unset = self.endpoints.is_empty()
+            && std::env::var_os(ENDPOINTS_VARIABLE).is_some_and(|value| value.is_empty());
+        let endpoints = if unset { DEFAULT_ENDPOINTS } else { self.endpoints.as_str() };
+        let client = settings.connect(endpoints).wait()?;
         let left = until.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         Ok((client, CallOptions { timeout: Some(left), ..CallOptions::default() }))
     }

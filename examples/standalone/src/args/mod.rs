@@ -1,6 +1,8 @@
 //! Arguments that several commands share.
 
 pub mod consistency;
+mod credentials;
 pub mod endpoints;
+pub mod environment;
 pub mod node_name;
 pub mod seconds;

@@ -13,6 +13,7 @@ pub mod plan;
 pub mod remove;
 pub mod ring;
 pub mod scan;
+pub mod security;
 pub mod serve;
 pub mod status;
 pub mod transfer;

@@ -12,6 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::{Handle, Signals};
 
+use crate::args::environment;
 use crate::config::Settings;
 use crate::output::report;
 use crate::{logging, malloc};
@@ -23,7 +24,8 @@ const TIDYING: Duration = Duration::from_secs(60);
 pub struct Serve {
     #[command(flatten)]
     settings: Settings,
-    /// TOML configuration file; keys are the flag names with `_` for `-`, and flags take precedence
+    /// TOML configuration file; keys are the flag names with `_` for `-`. Flags override the environment, which
+    /// overrides the file [env: DISTKV_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -45,9 +47,14 @@ impl Serve {
     /// # Errors
     /// Those of the settings, of [`Node::start`] and of [`Node::departed`]; what went wrong while closing.
     pub fn run(self) -> Result<ExitCode> {
-        let file = self.config.as_deref().map(Settings::read).transpose()?.unwrap_or_default();
-        let config = self.settings.over(file).node_config()?;
-        logging::begin("warn,kvcore=info,distkv=info,openraft=error")?;
+        let path = self.config.or_else(|| environment::get("config").map(PathBuf::from));
+        let file = path.as_deref().map(Settings::read).transpose()?.unwrap_or_default();
+        let settings = self.settings.over(Settings::from_environment(environment::get)?).over(file);
+        logging::begin_queued(
+            "warn,kvcore=info,distkv=info,openraft=error",
+            settings.log_format(),
+        )?;
+        let config = settings.node_config()?;
 
         raise_descriptor_limit();
         let (tell, events) = sync_channel(4);
@@ -77,7 +84,10 @@ fn serve(config: NodeOptions, tell: SyncSender<Event>, events: &Receiver<Event>)
     let node = start.wait()?;
 
     let (id, listen, cluster) = (node.id(), node.listen_address(), node.cluster());
-    let ready = format!("ready node={id} listen={listen} cluster={cluster}\n");
+    let http = node.http_address().map(|address| format!(" http={address}")).unwrap_or_default();
+    let ready = format!("ready node={id} listen={listen} cluster={cluster}{http}\n");
+    // A reader of the ready line can rely on the startup warnings being in the log.
+    logging::flush();
     if let Err(error) = report::print(ready.as_bytes()) {
         // Whoever started the node no longer wants to hear from it; its clients do.
         tracing::warn!(%error, "the ready line could not be printed");

@@ -1,0 +1,88 @@
+//! The TLS and token flags of the client commands.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use kvcore::api::{Error, Kind, Result, Settings};
+
+use super::environment;
+
+/// Far more than a token's length, so that the core refuses a file that was cut off here.
+const TOKEN_FILE_BYTES: u64 = 4096;
+
+#[derive(Args)]
+pub struct Credentials {
+    /// Connect over TLS with ca.crt, tls.crt and tls.key from this directory [env: DISTKV_TLS_DIR]
+    #[arg(long, value_name = "DIR")]
+    tls_dir: Option<PathBuf>,
+    /// PEM bundle of the trusted CA certificates [env: DISTKV_TLS_CA]
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// PEM client certificate [env: DISTKV_TLS_CERT]
+    #[arg(long, value_name = "FILE")]
+    tls_cert: Option<PathBuf>,
+    /// Unencrypted PEM private key [env: DISTKV_TLS_KEY]
+    #[arg(long, value_name = "FILE")]
+    tls_key: Option<PathBuf>,
+    /// Authenticate by token instead of by certificate; the flag is visible in the process list [env: DISTKV_TOKEN]
+    #[arg(long, conflicts_with = "token_file")]
+    token: Option<String>,
+    /// Read the token from this file [env: DISTKV_TOKEN_FILE]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+}
+
+impl Credentials {
+    /// Copies the flags, or else their environment variables, to a client's settings.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the token file is unreadable or both token variables are set.
+    pub fn apply(&self, settings: &mut Settings) -> Result<()> {
+        for (name, flag) in [
+            ("tls_dir", &self.tls_dir),
+            ("tls_ca", &self.tls_ca),
+            ("tls_cert", &self.tls_cert),
+            ("tls_key", &self.tls_key),
+        ] {
+            settings.set_some(
+                name,
+                flag.clone().or_else(|| environment::get(name).map(PathBuf::from)),
+            )?;
+        }
+        settings.set_some("token", self.token()?)
+    }
+
+    fn token(&self) -> Result<Option<String>> {
+        // Either flag overrides both variables.
+        let sources = match (self.token.clone(), self.token_file.clone()) {
+            (None, None) => (
+                environment::get("token").map(|token| token.to_string_lossy().into_owned()),
+                environment::get("token_file").map(PathBuf::from),
+            ),
+            flags => flags,
+        };
+        match sources {
+            (token, None) => Ok(token),
+            (None, Some(file)) => read_token(&file).map(Some),
+            (Some(_), Some(_)) => Err(Error::new(
+                Kind::InvalidArgument,
+                "both DISTKV_TOKEN and DISTKV_TOKEN_FILE are set; unset one",
+            )),
+        }
+    }
+}
+
+fn read_token(path: &Path) -> Result<String> {
+    match File::open(path).and_then(|file| io::read_to_string(file.take(TOKEN_FILE_BYTES))) {
+        Ok(text) => Ok(text.trim_start_matches('\u{feff}').trim().to_owned()),
+        Err(cause) if path.to_string_lossy().starts_with("dkv_") => {
+            let message = "cannot read the token file, whose name looks like a token; use --token";
+            Err(Error::new(Kind::InvalidArgument, message).because(cause))
+        }
+        Err(cause) => Err(Error::new(Kind::InvalidArgument, "cannot read the token file")
+            .with("file", path.display())
+            .because(cause)),
+    }
+}

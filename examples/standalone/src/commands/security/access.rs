@@ -1,0 +1,260 @@
+//! `distkv user`, `role` and `token`: administration of access control.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+use std::process::ExitCode;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use clap::Subcommand;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use kvcore::api::{
+    ADMIN_ROLE, AccessChange, AccessList, Error, Grant, Permission, Result, RoleInfo, UserInfo,
+};
+use serde_json::{Value, json};
+
+use crate::args::endpoints::Target;
+use crate::output::{report, table};
+
+#[derive(Subcommand)]
+pub enum User {
+    /// Create a user, unless it exists.
+    Add {
+        /// The user's name
+        name: String,
+        /// Also grant this role; may be repeated
+        #[arg(long = "role", value_name = "ROLE")]
+        roles: Vec<String>,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Remove a user and its tokens.
+    Remove {
+        /// The user's name
+        name: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Give a role to a user; the built-in role admin allows everything.
+    Grant {
+        /// The user's name
+        name: String,
+        /// The role's name
+        role: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Take a role from a user.
+    Revoke {
+        /// The user's name
+        name: String,
+        /// The role's name
+        role: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Show the users with their roles and token ids.
+    List {
+        /// Print a JSON array of objects: name, roles, tokens
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum Role {
+    /// Create a role, unless it exists.
+    Add {
+        /// The role's name
+        name: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Remove a role, also from its users.
+    Remove {
+        /// The role's name
+        name: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Set a role's permission on a key prefix, replacing any earlier one on that prefix.
+    Grant {
+        /// The role's name
+        role: String,
+        /// What the role may do
+        #[arg(value_parser = permission_parser())]
+        permission: Permission,
+        /// The key prefix; an empty one covers all keys
+        prefix: OsString,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Remove a role's permission on exactly this prefix.
+    Revoke {
+        /// The role's name
+        role: String,
+        /// The key prefix, as it was granted
+        prefix: OsString,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Show the roles and their permissions.
+    List {
+        /// Print a JSON array of objects: name, grants (permission, and prefix or prefix_base64)
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+#[derive(Subcommand)]
+pub enum Token {
+    /// Create a token and print it; it cannot be shown again.
+    Create {
+        /// The user that it identifies
+        user: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Revoke a token.
+    Revoke {
+        /// The token's id, as shown by `distkv user list`
+        id: String,
+        #[command(flatten)]
+        target: Target,
+    },
+}
+
+impl User {
+    pub fn run(self) -> Result<ExitCode> {
+        match self {
+            User::Add { name, roles, target } => add_user(&target, &name, roles),
+            User::Remove { name, target } => {
+                apply(&target, AccessChange::RemoveUser { user: name }, "removed\n")
+            }
+            User::Grant { name, role, target } => {
+                apply(&target, AccessChange::GrantRole { user: name, role }, "granted\n")
+            }
+            User::Revoke { name, role, target } => {
+                apply(&target, AccessChange::RevokeRole { user: name, role }, "revoked\n")
+            }
+            User::List { json: true, target } => print(&report::json(&list(&target)?.users)?),
+            User::List { json: false, target } => print(&user_table(&list(&target)?.users)),
+        }
+    }
+}
+
+impl Role {
+    pub fn run(self) -> Result<ExitCode> {
+        match self {
+            Role::Add { name, target } => {
+                apply(&target, AccessChange::AddRole { role: name }, "added\n")
+            }
+            Role::Remove { name, target } => {
+                apply(&target, AccessChange::RemoveRole { role: name }, "removed\n")
+            }
+            Role::Grant { role, permission, prefix, target } => {
+                let prefix = prefix.into_vec();
+                apply(&target, AccessChange::GrantPrefix { role, prefix, permission }, "granted\n")
+            }
+            Role::Revoke { role, prefix, target } => {
+                let prefix = prefix.into_vec();
+                apply(&target, AccessChange::RevokePrefix { role, prefix }, "revoked\n")
+            }
+            Role::List { json: true, target } => {
+                let roles: Vec<_> = list(&target)?.roles.iter().map(role_json).collect();
+                print(&report::json(&roles)?)
+            }
+            Role::List { json: false, target } => print(&role_table(&list(&target)?.roles)),
+        }
+    }
+}
+
+impl Token {
+    pub fn run(self) -> Result<ExitCode> {
+        match self {
+            Token::Create { user, target } => {
+                let (client, options) = target.connect()?;
+                let token = client.create_token(&user, options).wait()?;
+                print(&format!("{token}\n"))
+            }
+            Token::Revoke { id, target } => {
+                apply(&target, AccessChange::RevokeToken { id }, "revoked\n")
+            }
+        }
+    }
+}
+
+fn permission_parser() -> impl TypedValueParser<Value = Permission> {
+    PossibleValuesParser::new(["read", "write", "readwrite"])
+        .try_map(|text: String| text.parse::<Permission>())
+}
+
+fn add_user(target: &Target, user: &str, roles: Vec<String>) -> Result<ExitCode> {
+    let (client, options) = target.connect()?;
+    client.change_access(AccessChange::AddUser { user: user.into() }, options.clone()).wait()?;
+    for role in roles {
+        let grant = AccessChange::GrantRole { user: user.into(), role };
+        client.change_access(grant, options.clone()).wait().map_err(|cause| {
+            Error::new(cause.kind(), "the user was added, but granting a role failed")
+                .because(cause)
+        })?;
+    }
+    print("added\n")
+}
+
+fn apply(target: &Target, change: AccessChange, confirmation: &str) -> Result<ExitCode> {
+    let (client, options) = target.connect()?;
+    client.change_access(change, options).wait()?;
+    print(confirmation)
+}
+
+fn list(target: &Target) -> Result<AccessList> {
+    let (client, options) = target.connect()?;
+    client.access_list(options).wait()
+}
+
+fn print(text: &str) -> Result<ExitCode> {
+    report::print(text.as_bytes()).map(|()| ExitCode::SUCCESS)
+}
+
+fn user_table(users: &[UserInfo]) -> String {
+    let cell = |items: &[String]| if items.is_empty() { "-".to_owned() } else { items.join(",") };
+    let rows = users.iter().map(|user| [user.name.clone(), cell(&user.roles), cell(&user.tokens)]);
+    table::table(["USER", "ROLES", "TOKENS"], rows)
+}
+
+fn role_table(roles: &[RoleInfo]) -> String {
+    let mut rows: Vec<[String; 3]> = Vec::new();
+    for role in roles {
+        if role.grants.is_empty() {
+            let permission = if role.name == ADMIN_ROLE { "all" } else { "-" };
+            rows.push([role.name.clone(), permission.into(), "-".into()]);
+        }
+        for grant in &role.grants {
+            let prefix = match std::str::from_utf8(&grant.prefix) {
+                Ok(text) => format!("{text:?}"),
+                Err(_) => format!("\"{}\"", grant.prefix.escape_ascii()),
+            };
+            rows.push([role.name.clone(), grant.permission.to_string(), prefix]);
+        }
+    }
+    table::table(["ROLE", "PERMISSION", "PREFIX"], rows)
+}
+
+fn role_json(role: &RoleInfo) -> Value {
+    let grants: Vec<_> = role.grants.iter().map(grant_json).collect();
+    json!({ "name": role.name, "grants": grants })
+}
+
+fn grant_json(grant: &Grant) -> Value {
+    match std::str::from_utf8(&grant.prefix) {
+        Ok(text) => json!({ "permission": grant.permission, "prefix": text }),
+        Err(_) => {
+            json!({ "permission": grant.permission, "prefix_base64": BASE64.encode(&grant.prefix) })
+        }
+    }
+}

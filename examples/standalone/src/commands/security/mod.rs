@@ -1,0 +1,6 @@
+//! The commands for certificates, users, roles and tokens.
+
+pub mod access;
+mod authority;
+pub mod certs;
+mod pem_files;

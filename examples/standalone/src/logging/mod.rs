@@ -1,0 +1,112 @@
+//! Logs to stderr, filtered by `DISTKV_LOG`.
+
+mod format;
+mod queue;
+
+use std::io::{self, Write};
+use std::sync::{Arc, OnceLock};
+
+use kvcore::api::{Error, Kind, Result};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::FmtSpan;
+
+pub use self::format::LogFormat;
+use self::queue::Queue;
+
+/// The variable that says which events are shown, as in `DISTKV_LOG=debug` or
+/// `DISTKV_LOG=warn,kvcore::node=trace`.
+const VARIABLE: &str = "DISTKV_LOG";
+
+/// What a call waits for is shown if it is asked for by name, as in `DISTKV_LOG=off,stages=trace`: how long each stage
+/// took.
+const STAGES: &str = "stages";
+
+/// Set by `serve`. Other commands write to stderr directly.
+static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
+
+/// Shows events on stderr from now on: those that `DISTKV_LOG` names, or else those of `default`.
+///
+/// # Errors
+/// `InvalidArgument` if `DISTKV_LOG` does not parse.
+pub fn begin(default: &str) -> Result<()> {
+    subscribe(default, LogFormat::Text)
+}
+
+/// Like [`begin`], but a separate thread writes until [`end`], so that a blocked stderr blocks nothing else.
+///
+/// # Errors
+/// As [`begin`]; `Internal` if the thread cannot be started.
+pub fn begin_queued(default: &str, format: LogFormat) -> Result<()> {
+    if QUEUE.get().is_none() {
+        let queue = Arc::new(Queue::new(format));
+        let writer = queue.clone();
+        // Never joined, since it may be blocked in a write when the program exits.
+        std::thread::Builder::new()
+            .name("log-writer".into())
+            .spawn(move || writer.write_to(io::stderr()))
+            .map_err(|error| Error::internal("cannot start the log writer").because(error))?;
+        QUEUE.get_or_init(|| queue);
+    }
+    subscribe(default, format)
+}
+
+/// Waits, for a limited time, until the queued records are written.
+pub fn flush() {
+    if let Some(queue) = QUEUE.get() {
+        queue.flush();
+    }
+}
+
+/// Writes the queued records, followed by the program's final error if there is one.
+pub fn end(error: Option<&str>) {
+    if let Some(queue) = QUEUE.get() {
+        queue.close(error);
+        queue.flush();
+    } else if let Some(error) = error {
+        // If stderr is closed, the exit status still reports the failure.
+        drop(Records.write_all(error.as_bytes()));
+    }
+}
+
+fn subscribe(default: &str, format: LogFormat) -> Result<()> {
+    if tracing::dispatcher::has_been_set() {
+        return Ok(());
+    }
+    let wanted = std::env::var(VARIABLE).unwrap_or_default();
+    let wanted = if wanted.is_empty() { default } else { &wanted };
+    let filter = EnvFilter::try_new(wanted).map_err(|error| {
+        Error::new(Kind::InvalidArgument, "invalid log filter")
+            .with("variable", VARIABLE)
+            .with("value", wanted)
+            .because(error)
+    })?;
+    let ends = if wanted.contains(STAGES) { FmtSpan::CLOSE } else { FmtSpan::NONE };
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(|| Records)
+        .with_ansi(false)
+        .with_span_events(ends);
+    let installed = match format {
+        LogFormat::Text => builder.try_init(),
+        LogFormat::Json => builder.event_format(format::Json).try_init(),
+    };
+    installed.map_err(|error| Error::internal("cannot initialize logging").because(error))
+}
+
+/// The subscriber's output. Each write is one whole record.
+struct Records;
+
+impl Write for Records {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let record = String::from_utf8_lossy(bytes);
+        match QUEUE.get() {
+            Some(queue) => queue.push(&record),
+            None => io::stderr().write_all(LogFormat::Text.line(&record).as_bytes())?,
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
