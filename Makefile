@@ -40,7 +40,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -248,13 +248,13 @@ test-install: build kotlin-if-available $(SWIFT)
 	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh --install; fi
 	scripts/test-swift.sh --install
 
-test-kotlin: kotlin-if-available
+test-kotlin: $(BINARY) kotlin-if-available
 	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh; fi
 
 compile-swift-tests: $(SWIFT)
 	scripts/swift.sh swift build --build-tests --disable-swift-testing --package-path dist/swift/distkv --scratch-path dist/swift/build || [ $$? = 77 ]
 
-test-swift: $(SWIFT)
+test-swift: $(BINARY) $(SWIFT)
 	scripts/test-swift.sh
 
 test-polyglot: build $(POLYGLOT)
@@ -336,6 +336,7 @@ measure: $(BINARY) ## check the performance targets: WAL, resource usage, catch-
 	$(BENCH) pressure
 	$(BENCH) idle
 	$(BENCH) opening
+	$(BENCH) security
 
 measure-quick: $(BINARY) ## `make measure` with less data (8 minutes)
 	$(BENCH) log -- --seconds 1
@@ -351,6 +352,9 @@ measure-quick: $(BINARY) ## `make measure` with less data (8 minutes)
 profile: $(BINARY) ## profile put and get: latency per stage, and flame graphs in dist/profile; needs Linux perf
 	export DISTKV_LOG=off,stages=trace; $(BENCH) profile -- stages
 	$(BENCH) profile -- flames
+
+bench-security: $(BINARY) ## measure the cost of TLS, access control and metrics (3 minutes)
+	$(BENCH) security
 
 bench-bindings: build ## measure each binding's call overhead relative to Rust: LANGUAGES="C Python"
 	$(BENCH) bindings -- $(LANGUAGES)

@@ -6,7 +6,7 @@ use kvcore::api::{LogLevel, Logs, Process};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 
-use crate::errors::{guard, raise};
+use crate::errors::guard;
 
 /// Locked only with the GIL held and never across Python code, so it is free at a fork.
 static SUBSCRIPTION: Mutex<Option<(Process, Logs)>> = Mutex::new(None);
@@ -35,15 +35,13 @@ pub fn start(py: Python<'_>) -> PyResult<()> {
 pub fn take_logs(py: Python<'_>, debug: bool) -> PyResult<Vec<(String, u8, String)>> {
     guard(py, || {
         let level = if debug { LogLevel::Debug } else { LogLevel::Info };
-        // A new subscription ends the old one without a gap, and an ended one can be read without waiting.
-        let ended = match SUBSCRIPTION.lock().as_mut() {
-            Some((process, logs)) if process.is_current() => {
-                Logs::subscribe(level).map(|new| std::mem::replace(logs, new))
-            }
-            _ => return Ok(Vec::new()),
+        Logs::set_level(level);
+        let queued = match SUBSCRIPTION.lock().as_ref() {
+            Some((process, logs)) if process.is_current() => logs.take_queued(),
+            _ => Vec::new(),
         };
-        let ended = raise(py, ended)?;
-        Ok(std::iter::from_fn(|| ended.next())
+        Ok(queued
+            .into_iter()
             .map(|record| (record.logger, python_level(record.level), record.message))
             .collect())
     })

@@ -17,7 +17,7 @@ impl Client {
     pub fn change_access(&self, mut change: AccessChange, options: CallOptions) -> Op<()> {
         // A whole token is accepted in place of its id, and its secret must not reach the audit log.
         if let AccessChange::RevokeToken { id } = &mut change
-            && let Some(inner) = id.split('_').nth(1)
+            && let Some(inner) = id.trim().trim_start_matches("dkv_").split('_').next()
         {
             *id = inner.to_owned();
         }

@@ -96,12 +96,25 @@ impl Logs {
 
     /// Waits for the next record; `None` once the subscription has ended and the queue is empty.
     pub fn next(&self) -> Option<LogRecord> {
-        let mut record = self.receiver.lock().recv().ok()?;
+        Some(self.note_dropped(self.receiver.lock().recv().ok()?))
+    }
+
+    /// Takes the queued records without waiting.
+    pub fn take_queued(&self) -> Vec<LogRecord> {
+        self.receiver
+            .lock()
+            .try_iter()
+            .take(QUEUE_RECORDS)
+            .map(|record| self.note_dropped(record))
+            .collect()
+    }
+
+    fn note_dropped(&self, mut record: LogRecord) -> LogRecord {
         if let dropped @ 1.. = self.dropped.swap(0, Ordering::Relaxed) {
             record.message +=
                 &format!(" ({dropped} later records were dropped: the log handler is too slow)");
         }
-        Some(record)
+        record
     }
 }
 

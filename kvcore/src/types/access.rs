@@ -82,7 +82,7 @@ pub fn check_name(name: &str) -> Result<()> {
         Kind::InvalidArgument,
         "a name must have 1 to 64 bytes of letters, digits and -_.@:",
     )
-    .with("name", name.escape_debug().take(80).collect::<String>()))
+    .with("name", name.escape_debug().take(20).collect::<String>()))
 }
 
 /// What a grant allows on its keys. Parses from and prints as `read`, `write` or `readwrite`.

@@ -36,7 +36,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
             "lifecycle",
         ],
     ),
-    ("examples/standalone/src/", None, &["args output", "config bulk", "commands"]),
+    ("examples/standalone/src/", None, &["logging", "args output", "config bulk", "commands"]),
 ];
 const CORE: &str = "kvcore/src/";
 

@@ -37,7 +37,7 @@ pub(super) async fn listen(
         tls: Certificates::load(&config.tls, Some(&address)).await?,
         allow_plaintext: config.allow_plaintext,
         same_user_only: config.same_user_only,
-        token: None,
+        ..Security::default()
     };
     if security.tls.is_some() && config.allow_plaintext {
         tracing::warn!(

@@ -44,6 +44,7 @@ pub(crate) struct InFlight {
     series: usize,
     keys: usize,
     begun: Instant,
+    timeout: Duration,
     error: Option<Kind>,
 }
 
@@ -92,7 +93,12 @@ impl Requests {
     }
 
     /// Starts to time a request, if it is a client's.
-    pub(crate) fn begin(self: &Arc<Self>, operation: &str, request: &Body) -> Option<InFlight> {
+    pub(crate) fn begin(
+        self: &Arc<Self>,
+        operation: &str,
+        request: &Body,
+        timeout: Duration,
+    ) -> Option<InFlight> {
         let series = OPERATIONS.iter().position(|known| *known == operation)?;
         let keys = match request {
             Body::Execute(execute) => match &execute.operation {
@@ -109,7 +115,8 @@ impl Requests {
             series,
             keys,
             begun: Instant::now(),
-            error: Some(Kind::Timeout),
+            timeout,
+            error: Some(Kind::Cancelled),
         })
     }
 }
@@ -124,6 +131,10 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         let (all, took) = (&self.requests, self.begun.elapsed());
         let Some(series) = all.series.get(self.series) else { return };
+        // A caller counts its timeout from a little earlier.
+        if self.error == Some(Kind::Cancelled) && took >= self.timeout.mul_f32(0.9) {
+            self.error = Some(Kind::Timeout);
+        }
         series.requests.inc();
         series.keys.inc_by(self.keys as u64);
         series.seconds.observe(took.as_secs_f64());

@@ -26,7 +26,7 @@ impl AdminAction {
         AdminAction {
             user,
             from,
-            action: describe(request).chars().take(MAX_CHARS).collect(),
+            action: without_secrets(&describe(request)).chars().take(MAX_CHARS).collect(),
             outcome: "unknown",
         }
     }
@@ -70,6 +70,9 @@ fn describe(request: &Body) -> String {
             Ok(other) => format!("{other:?}"),
             Err(_) => "unknown".into(),
         },
+        Body::Join(join) => {
+            format!("Join {{ node: {}, address: {:?} }}", NodeId(join.node), join.address)
+        }
         Body::Upgrade(_) => "FinalizeUpgrade".into(),
         _ => "unknown".into(),
     }
@@ -79,4 +82,25 @@ fn describe(request: &Body) -> String {
 pub(super) fn denied(from: Option<IpAddr>, operation: &str, error: &Error, suppressed: u64) {
     let from = from.map(tracing::field::display);
     tracing::warn!(target: TARGET, from, operation, kind = %error.kind(), reason = error.to_string(), suppressed, "access denied");
+}
+
+/// Removes what could be the secret of a token that was pasted in place of a name or id: 64 hexadecimal digits.
+fn without_secrets(text: &str) -> String {
+    let words = text.split_inclusive(|c: char| !c.is_ascii_hexdigit());
+    words.map(|word| if word.len() >= 64 { "(redacted)" } else { word }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::message::ChangeAccess;
+
+    #[test]
+    fn a_pasted_token_is_not_logged() {
+        let (token, id) = crate::types::access::new_token().unwrap();
+        let json =
+            serde_json::to_vec(&AccessChange::AddUser { user: token.clone() }).unwrap().into();
+        let logged = AdminAction::begin("root".into(), None, &ChangeAccess { json }.into());
+        assert!(logged.action.contains(&id) && !logged.action.contains(&token[30..50]));
+    }
 }

@@ -44,6 +44,10 @@ pub(crate) struct Handlers {
     metrics: Metrics,
     created: Instant,
     denials: LogLimit<20>,
+    /// Separate, so that anonymous callers cannot displace the denials of known users.
+    failed_logins: LogLimit<20>,
+    /// Held during a scrape, which occupies a blocking thread even after its caller has left.
+    scraping: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Handlers {
@@ -54,6 +58,8 @@ impl Handlers {
             metrics: Metrics::new()?,
             created: Instant::now(),
             denials: LogLimit::default(),
+            failed_logins: LogLimit::default(),
+            scraping: Arc::default(),
             core: RwLock::default(),
             in_flight: Budget::new(inflight_bytes),
             serves,
@@ -122,7 +128,12 @@ impl Handlers {
     fn refuse(&self, from: Option<IpAddr>, operation: &str, error: Error) -> Error {
         if error.kind().is_denial() {
             self.metrics.count_denial(error.kind());
-            if let Some(suppressed) = self.denials.admit(self.created.elapsed()) {
+            let limit = if error.kind() == Kind::Unauthenticated {
+                &self.failed_logins
+            } else {
+                &self.denials
+            };
+            if let Some(suppressed) = limit.admit(self.created.elapsed()) {
                 audit::denied(from, operation, &error, suppressed);
             }
         }
@@ -220,10 +231,12 @@ impl Handler for Handlers {
             Err(error) => return failed(error),
         };
         let timed = class != Class::Node && !core.config.disable_request_metrics;
-        let timer = timed.then(|| self.metrics.requests.begin(operation, &request)).flatten();
-        let action = (class == Class::AdminChange).then(|| {
-            AdminAction::begin(user_name(&core.state(), &origin.principal), origin.ip, &request)
-        });
+        let timer =
+            timed.then(|| self.metrics.requests.begin(operation, &request, timeout)).flatten();
+        let action = (class == Class::AdminChange || matches!(request, request::Body::Join(_)))
+            .then(|| {
+                AdminAction::begin(user_name(&core.state(), &origin.principal), origin.ip, &request)
+            });
         let mut answer = self.dispatch(core, caller, request, timeout).unwrap_or_else(failed);
         if let Some(action) = action {
             answer = answer.inspect(|result| action.finish(result.as_ref().err())).boxed();
@@ -241,7 +254,10 @@ impl Handler for Handlers {
             // Nodes connect to each other before they serve.
             if !principal.may_be_node() {
                 let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
-                authorize(&core, &principal, &mut message::Route {}.into())?;
+                // A known user is let in even by an unconfirmed policy, so that its requests can wait for the confirmation.
+                if core.state().policy.rights(&principal).is_err() {
+                    authorize(&core, &principal, &mut message::Route {}.into())?;
+                }
             }
             Ok(Origin { principal, ip })
         });
@@ -284,7 +300,13 @@ impl Monitored for Handlers {
     fn metrics(&self) -> BoxFuture<'static, Result<String>> {
         let (metrics, core, ready) =
             (self.metrics.clone(), self.core.read().clone(), self.is_ready());
-        blocking(move || metrics.render(core.as_deref(), ready)).boxed()
+        let render = move |turn| {
+            blocking(move || {
+                let _turn = turn;
+                metrics.render(core.as_deref(), ready)
+            })
+        };
+        self.scraping.clone().lock_owned().then(render).boxed()
     }
 }
 

@@ -10,6 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hyper::server::conn::http2::Builder;
@@ -35,6 +36,8 @@ use crate::types::access::Principal;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Connections that have yet to authenticate.
 const UNAUTHENTICATED: usize = 256;
+/// Health checks that one connection may make without credentials.
+const ANONYMOUS_CHECKS: usize = 16;
 /// How long calls in flight may take to finish on a connection that is being closed.
 const DRAIN: Duration = Duration::from_millis(500);
 
@@ -137,10 +140,11 @@ impl Acceptor {
         let first_byte = if security.tls.is_some() { connection.first_byte().await? } else { 0 };
         let (stream, remote) = security.accept(connection, first_byte, local, peer).await?;
         let _plaintext = (!remote.is_encrypted()).then(|| self.transport.plaintext.clone());
+        let checks = AtomicUsize::new(0);
         let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
             let (mut gate, mut request) = (self.gate.clone(), request.map(Body::new));
             request.extensions_mut().insert(bell.clone());
-            let authenticated = self.authenticate(&remote, peer.ip(), &mut request);
+            let authenticated = self.authenticate(&remote, peer.ip(), &checks, &mut request);
             async move {
                 if let Err(error) = authenticated {
                     return Ok(status(&error).into_http());
@@ -168,11 +172,13 @@ impl Acceptor {
         &self,
         remote: &Remote,
         ip: IpAddr,
+        checks: &AtomicUsize,
         request: &mut http::Request<Body>,
     ) -> Result<()> {
         let header = request.headers().get(http::header::AUTHORIZATION);
         let principal = remote.principal(header.map(http::HeaderValue::as_bytes));
-        let health = request.uri().path().starts_with("/grpc.health.v1.Health/");
+        let health = request.uri().path().starts_with("/grpc.health.v1.Health/")
+            && checks.fetch_add(1, Ordering::Relaxed) < ANONYMOUS_CHECKS;
         if health && matches!(principal, Err(_) | Ok(Principal::Anonymous)) {
             return Ok(());
         }

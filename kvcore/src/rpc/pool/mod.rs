@@ -38,6 +38,8 @@ use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result, Seam};
 
 /// How long a dial may take, from the name lookup to the other side's hello.
 const DIAL: Duration = Duration::from_secs(3);
+/// How long a refused caller has to send its handshake and read the refusal.
+const LINGER: Duration = Duration::from_secs(1);
 /// The least time between two warnings about failed handshakes.
 const WARNINGS: Duration = Duration::from_secs(10);
 /// How long `close` waits before it stops what has not stopped by itself.
@@ -383,14 +385,28 @@ impl Inner {
         let pool = Weak::clone(&self.this);
         let lifeline = Lifeline(Link::new(self.queue_bytes, door.activity()));
         self.spawn(async move {
+            let origin = match origin {
+                Ok(origin) => origin,
+                // Nothing from a refused caller is decoded.
+                Err(error) => {
+                    drop(
+                        handshake::send(
+                            &mut outgoing,
+                            frame::Body::Failure(super::convert::failure(&error)),
+                        )
+                        .await,
+                    );
+                    return tokio::time::sleep(LINGER).await;
+                }
+            };
             // The door sees to it that this does not wait for ever.
             let Ok(hello) = handshake::receive(&mut incoming).await else { return };
             let Some(inner) = pool.upgrade() else { return };
             let (probe, from_node) = (hello.probe, hello.node != 0);
-            let allowed = origin.and_then(|origin| match from_node || probe || hello.bulk {
+            let allowed = match from_node || probe || hello.bulk {
                 true => inner.check_node(origin),
                 false => door.check_client().map(|()| origin),
-            });
+            };
             let admitted =
                 allowed.and_then(|origin| inner.admit(hello, origin)).inspect_err(|error| {
                     // The handler logs denials.

@@ -34,6 +34,8 @@ pub struct Certificates {
     files: Files,
     current: watch::Sender<Arc<Loaded>>,
     reload_failed: AtomicBool,
+    /// False for a client whose certificate comes from a CA that only the nodes trust.
+    check_own_chain: bool,
 }
 
 struct Files {
@@ -72,10 +74,13 @@ impl Certificates {
         let (config, host) = (config.clone(), address.map(server_name).transpose()?);
         let loaded = tokio::task::spawn_blocking(move || {
             let files = Files::of(config, host)?;
-            let current = watch::Sender::new(Arc::new(files.parse(files.read()?)?));
+            let loaded = files.parse(files.read()?)?;
+            let check_own_chain = loaded.verifier.identify(&loaded.chain).is_ok();
+            let current = watch::Sender::new(Arc::new(loaded));
             Ok(Some(Arc::new(Certificates {
                 files,
                 current,
+                check_own_chain,
                 reload_failed: AtomicBool::new(false),
             })))
         });
@@ -132,7 +137,9 @@ impl Certificates {
         let contents = self.files.read()?;
         if contents != self.current().contents {
             let loaded = self.files.parse(contents)?;
-            loaded.verifier.identify(&loaded.chain)?;
+            if self.check_own_chain {
+                loaded.verifier.identify(&loaded.chain)?;
+            }
             self.current.send_replace(Arc::new(loaded));
             tracing::info!("reloaded the TLS files");
         }

@@ -36,6 +36,8 @@ pub struct Security {
     pub same_user_only: bool,
     /// A client's token.
     pub token: Option<Arc<str>>,
+    /// Held while an OS user is looked up, so that connections occupy one blocking thread at most.
+    pub lookup: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A plaintext or TLS stream.
@@ -74,10 +76,14 @@ impl Security {
             Some(_) if !self.allow_plaintext => {
                 Err(unauthenticated("the node requires TLS; connect with tls_dir (--tls-dir)"))
             }
-            _ if self.same_user_only && !os_user::is_same(local, peer).await => Err(Error::new(
-                Kind::PermissionDenied,
-                "this store serves only the OS user that opened it; open it with `listen` to share it",
-            )),
+            _ if self.same_user_only
+                && !os_user::is_same(self.lookup.clone(), local, peer).await =>
+            {
+                Err(Error::new(
+                    Kind::PermissionDenied,
+                    "this store serves only the OS user that opened it; open it with `listen` to share it",
+                ))
+            }
             _ => Ok(Principal::Trusted),
         };
         Ok((Box::new(stream), Remote { principal, tls: None }))
@@ -103,15 +109,19 @@ impl Security {
                 }
                 Err(error) => error,
             };
-            if let Some(rustls::Error::InvalidCertificate(_)) =
-                error.get_ref().and_then(|cause| cause.downcast_ref())
-            {
+            let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+            if let Some(rustls::Error::InvalidCertificate(_)) = cause {
                 return Err(unauthenticated(
                     "the node's certificate was rejected; check the CA bundle and the host name",
                 )
                 .because(error));
             }
             if !self.allow_plaintext {
+                if let Some(rustls::Error::InvalidMessage(_)) = cause {
+                    return Err(unauthenticated(
+                        "the node does not use TLS; enable it there, or connect without it",
+                    ));
+                }
                 return Err(Error::new(
                     Kind::Unavailable,
                     "the TLS handshake failed; check that the node uses TLS",

@@ -3,15 +3,13 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use tokio::sync::Semaphore;
-
-/// Reading a table takes milliseconds, so few threads do it at once.
-static LOOKUPS: Semaphore = Semaphore::const_new(2);
+use tokio::sync::Mutex;
 
 /// Whether the socket that connected from `peer` to `local` belongs to this process's user.
-pub(super) async fn is_same(local: SocketAddr, peer: SocketAddr) -> bool {
-    let permit = LOOKUPS.acquire().await;
+pub(super) async fn is_same(lookup: Arc<Mutex<()>>, local: SocketAddr, peer: SocketAddr) -> bool {
+    let permit = lookup.lock_owned().await;
     let found = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         // A table is not read atomically and may skip a row.
