@@ -18,7 +18,8 @@
  *
  * Errors: a function that can fail returns a distkv_error *, NULL on success; free it with
  * distkv_error_free. After a failure every output argument is zero (NULL, false, 0). Passing NULL for a
- * required pointer returns DISTKV_INVALID_ARGUMENT with the argument's name; it never crashes.
+ * required pointer returns DISTKV_INVALID_ARGUMENT with the argument's name; it never crashes. With TLS,
+ * any call over the network may also return DISTKV_UNAUTHENTICATED or DISTKV_PERMISSION_DENIED.
  *
  * Handles (distkv_options, distkv_node, distkv_client, distkv_scan, distkv_batch, distkv_answers,
  * distkv_future, distkv_bytes, distkv_error) are allocated by the library. Free each exactly once with its
@@ -71,7 +72,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 2
+#define DISTKV_API_VERSION 3
 
 /**
  * No error.
@@ -202,6 +203,41 @@
 #define DISTKV_PREFER_NEAREST 1
 
 /**
+ * Permission to get and scan keys.
+ */
+#define DISTKV_ACCESS_READ 1
+
+/**
+ * Permission to put and delete keys.
+ */
+#define DISTKV_ACCESS_WRITE 2
+
+/**
+ * Permission to read and write keys.
+ */
+#define DISTKV_ACCESS_READWRITE 3
+
+/**
+ * Log level: a failure.
+ */
+#define DISTKV_LOG_ERROR 1
+
+/**
+ * Log level: something that needs attention.
+ */
+#define DISTKV_LOG_WARN 2
+
+/**
+ * Log level: a normal event, such as a join or an administrative action.
+ */
+#define DISTKV_LOG_INFO 3
+
+/**
+ * Log level: detail for diagnosis.
+ */
+#define DISTKV_LOG_DEBUG 4
+
+/**
  * The results of a multi-key call: one per key, change or scanned pair, in order and indexed from 0. Owned by
  * the caller, who frees it with distkv_answers_free; it depends on no other handle. May be read from any
  * thread.
@@ -294,6 +330,16 @@ typedef void (*distkv_change)(distkv_update *update, bool found, distkv_slice va
  */
 typedef void (*distkv_callback)(void *user_data);
 
+/**
+ * Receives a log record. `level` is a DISTKV_LOG_ constant; `logger` is "distkv.audit" or names a layer, as in
+ * "distkv.node"; `message` is one line with control characters escaped. Both strings are NUL-terminated UTF-8,
+ * valid until the callback returns. It must not leave by longjmp or a C++ exception.
+ */
+typedef void (*distkv_log_callback)(int level,
+                                    const char *logger,
+                                    const char *message,
+                                    void *user_data);
+
 #ifdef __cplusplus
 extern "C" {
 #endif // __cplusplus
@@ -382,8 +428,9 @@ void distkv_options_free(distkv_options *options);
 /**
  * Sets a node or client option by name, replacing any earlier value. Since API version 2.
  *
- * @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit"; or
- *              "timeout", which applies to opening a client and becomes the default for its operations.
+ * @param name  A key of the `distkv serve` config file other than "in_memory", such as "memory_limit". For a
+ *              client: "tls_dir", "tls_ca", "tls_cert", "tls_key", "token", or "timeout", which applies to
+ *              opening it and becomes the default for its operations.
  * @param value The value as text: "true" or "false", a number, seconds ("0.5"), a size ("512MiB"), addresses
  *              separated by commas, a string or a path. It is copied. Ranges are validated on opening.
  * @return NULL, or DISTKV_INVALID_ARGUMENT for a malformed value or an unknown name; the message then lists
@@ -748,6 +795,34 @@ distkv_error *distkv_node_cluster(const distkv_node *node, const char **cluster)
 distkv_error *distkv_node_address(const distkv_node *node, const char **address);
 
 /**
+ * The address of /metrics, /livez and /readyz: "IP:PORT", NUL-terminated. Since API version 3.
+ *
+ * @param address Receives the text, or NULL without the option "http_listen". It belongs to the node and is
+ *                valid until distkv_node_free.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED. Thread-safe.
+ */
+distkv_error *distkv_node_http_address(const distkv_node *node,
+                                       const char **address);
+
+/**
+ * Returns the node's metrics in the Prometheus text format, with or without "http_listen". Since API version 3.
+ *
+ * @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+ *             distkv_bytes_free.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
+ * DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+ */
+distkv_error *distkv_node_metrics(const distkv_node *node,
+                                  distkv_bytes **text);
+
+/**
+ * Asynchronous form of distkv_node_metrics.
+ *
+ * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+ */
+distkv_future *distkv_node_metrics_async(const distkv_node *node);
+
+/**
  * Creates an in-process client of this node.
  *
  * @param client Receives the client, NULL on failure. Each call makes one more handle, to be freed with
@@ -827,7 +902,8 @@ void distkv_node_free(distkv_node *node);
  * @param options     The client's settings, NULL for the defaults. Read during the call only.
  * @param client      Receives the client, NULL on failure. Free it with distkv_client_free.
  * @return NULL, or DISTKV_INVALID_ARGUMENT (an address that does not parse), DISTKV_UNAVAILABLE (no member
- * responded in time), DISTKV_UNSUPPORTED (the library is older than the header), DISTKV_INTERNAL. Thread-safe.
+ * responded in time), DISTKV_UNAUTHENTICATED (a certificate or token was rejected), DISTKV_PERMISSION_DENIED,
+ * DISTKV_UNSUPPORTED (the library is older than the header), DISTKV_INTERNAL. Thread-safe.
  */
 distkv_error *distkv_client_open_v(uint32_t api_version,
                                    const char *endpoints,
@@ -1463,6 +1539,228 @@ distkv_error *distkv_client_tune(const distkv_client *client,
 distkv_future *distkv_client_tune_async(const distkv_client *client, const distkv_options *options);
 
 /**
+ * Creates a user without roles. Succeeds if it exists. Since API version 3.
+ *
+ * @param user    1 to 64 bytes of letters, digits and "-_.@:", NUL-terminated, like all names of users and roles.
+ *                Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or DISTKV_UNAUTHENTICATED, DISTKV_PERMISSION_DENIED (the caller is not an administrator),
+ * DISTKV_INVALID_ARGUMENT (such as a malformed or built-in name), DISTKV_TOO_LARGE, DISTKV_UNSUPPORTED (an upgrade
+ * is not finalized), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
+ * DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+ */
+distkv_error *distkv_client_add_user(const distkv_client *client,
+                                     const char *user,
+                                     const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_add_user, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_add_user_async(const distkv_client *client,
+                                            const char *user,
+                                            const distkv_options *options);
+
+/**
+ * Removes a user and its tokens. Since API version 3.
+ *
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_remove_user(const distkv_client *client,
+                                        const char *user,
+                                        const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_remove_user, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_remove_user_async(const distkv_client *client,
+                                               const char *user,
+                                               const distkv_options *options);
+
+/**
+ * Creates a role without grants. Succeeds if it exists. Since API version 3.
+ *
+ * @return As distkv_client_add_user. Thread-safe.
+ */
+distkv_error *distkv_client_add_role(const distkv_client *client,
+                                     const char *role,
+                                     const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_add_role, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_add_role_async(const distkv_client *client,
+                                            const char *role,
+                                            const distkv_options *options);
+
+/**
+ * Removes a role, from its users too. Since API version 3.
+ *
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_remove_role(const distkv_client *client,
+                                        const char *role,
+                                        const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_remove_role, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_remove_role_async(const distkv_client *client,
+                                               const char *role,
+                                               const distkv_options *options);
+
+/**
+ * Gives a role to a user. Since API version 3.
+ *
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_grant_role(const distkv_client *client,
+                                       const char *user,
+                                       const char *role,
+                                       const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_grant_role, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_grant_role_async(const distkv_client *client,
+                                              const char *user,
+                                              const char *role,
+                                              const distkv_options *options);
+
+/**
+ * Takes a role from a user. Since API version 3.
+ *
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_revoke_role(const distkv_client *client,
+                                        const char *user,
+                                        const char *role,
+                                        const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_revoke_role, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_revoke_role_async(const distkv_client *client,
+                                               const char *user,
+                                               const char *role,
+                                               const distkv_options *options);
+
+/**
+ * Sets a role's permission on the keys that start with a prefix. Since API version 3.
+ *
+ * @param prefix     Empty for all keys. Borrowed for the call.
+ * @param permission A DISTKV_ACCESS_ constant.
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_grant_prefix(const distkv_client *client,
+                                         const char *role,
+                                         distkv_slice prefix,
+                                         int permission,
+                                         const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_grant_prefix, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_grant_prefix_async(const distkv_client *client,
+                                                const char *role,
+                                                distkv_slice prefix,
+                                                int permission,
+                                                const distkv_options *options);
+
+/**
+ * Removes a role's grant on exactly this prefix. Since API version 3.
+ *
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_revoke_prefix(const distkv_client *client,
+                                          const char *role,
+                                          distkv_slice prefix,
+                                          const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_revoke_prefix, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_revoke_prefix_async(const distkv_client *client,
+                                                 const char *role,
+                                                 distkv_slice prefix,
+                                                 const distkv_options *options);
+
+/**
+ * Revokes the token "dkv_ID_SECRET", given its ID or the whole token. Since API version 3.
+ *
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_revoke_token(const distkv_client *client,
+                                         const char *id,
+                                         const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_revoke_token, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_revoke_token_async(const distkv_client *client,
+                                                const char *id,
+                                                const distkv_options *options);
+
+/**
+ * Creates a token for a user. It cannot be shown again. Since API version 3.
+ *
+ * @param token Receives the token, in ASCII and not NUL-terminated, NULL on failure. Free it with
+ *              distkv_bytes_free.
+ * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
+ */
+distkv_error *distkv_client_create_token(const distkv_client *client,
+                                         const char *user,
+                                         const distkv_options *options,
+                                         distkv_bytes **token);
+
+/**
+ * Asynchronous form of distkv_client_create_token, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_create_token_async(const distkv_client *client,
+                                                const char *user,
+                                                const distkv_options *options);
+
+/**
+ * Returns all users and roles as a JSON object {"users": [{"name", "roles", "tokens"}], "roles": [{"name",
+ * "grants": [{"prefix", "permission"}]}]}. Tokens are listed by id, and a prefix is an array of byte values; later
+ * versions may add fields. Since API version 3.
+ *
+ * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+ *             distkv_bytes_free.
+ * @return As distkv_client_add_user. Thread-safe.
+ */
+distkv_error *distkv_client_access_list_json(const distkv_client *client,
+                                             const distkv_options *options,
+                                             distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_access_list_json, with the same arguments.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_access_list_json_async(const distkv_client *client,
+                                                    const distkv_options *options);
+
+/**
  * Blocks until a future is complete.
  *
  * @param timeout_ms Maximum wait in milliseconds; 0 for no limit but the call's own timeout.
@@ -1574,8 +1872,8 @@ distkv_error *distkv_future_get_answers(const distkv_future *future,
 
 /**
  * Takes the result of distkv_client_status_json_async, distkv_client_members_json_async,
- * distkv_client_ring_json_async, distkv_client_plan_json_async or distkv_client_tune_async. Blocks until the
- * future is complete.
+ * distkv_client_ring_json_async, distkv_client_plan_json_async, distkv_client_access_list_json_async or
+ * distkv_client_tune_async. Blocks until the future is complete.
  *
  * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
  *             distkv_bytes_free.
@@ -1584,6 +1882,18 @@ distkv_error *distkv_future_get_answers(const distkv_future *future,
  */
 distkv_error *distkv_future_get_json(const distkv_future *future,
                                      distkv_bytes **json);
+
+/**
+ * Takes the result of distkv_client_create_token_async or distkv_node_metrics_async. Blocks until the future is
+ * complete. Since API version 3.
+ *
+ * @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+ *             distkv_bytes_free.
+ * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+ * Thread-safe.
+ */
+distkv_error *distkv_future_get_text(const distkv_future *future,
+                                     distkv_bytes **text);
 
 /**
  * Cancels a call: its future fails with DISTKV_CANCELLED unless it is already complete. A write already sent
@@ -1598,6 +1908,37 @@ void distkv_future_cancel(const distkv_future *future);
  * in the child. No other thread may be using the handle.
  */
 void distkv_future_free(distkv_future *future);
+
+/**
+ * Sends the log records of all nodes and clients in this process to a callback. An earlier callback is removed as
+ * by distkv_log_clear_callback. Since API version 3.
+ *
+ * The callback runs on one library thread and may call the library. If it is slow, records are dropped and counted;
+ * nodes never wait for it. A forked child starts without a callback. exit() discards queued records and waits up
+ * to a second for a running callback, before it destroys the static objects constructed before this call.
+ *
+ * @param level     The most verbose level to deliver, a DISTKV_LOG_ constant.
+ * @param callback  The function.
+ * @param release   Called once on the same thread after the last record, to free user_data; not called if this
+ *                  function fails. May be NULL.
+ * @param user_data Passed to both functions. May be NULL.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT or DISTKV_WOULD_DEADLOCK (inside a future's callback), which change
+ * nothing; or DISTKV_INTERNAL. Thread-safe.
+ */
+distkv_error *distkv_log_set_callback(int level,
+                                      distkv_log_callback callback,
+                                      distkv_callback release,
+                                      void *user_data);
+
+/**
+ * Removes the log callback, if any. Delivers queued records for up to a second, then waits for the callback to
+ * return, so do not hold a lock that it needs. Inside the log callback it discards queued records and returns at
+ * once. Either way the callback is not called again. Since API version 3.
+ *
+ * @return NULL, or DISTKV_WOULD_DEADLOCK (inside a future's callback; nothing changes), DISTKV_INTERNAL.
+ * Thread-safe.
+ */
+distkv_error *distkv_log_clear_callback(void);
 
 #ifdef __cplusplus
 }  // extern "C"

@@ -157,7 +157,7 @@ fn options_are_set_by_name() {
     assert_eq!(code(distkv_options_add_join(options, c"c:3".as_ptr())), DISTKV_OK);
     let config = distkv_options::for_node(options).unwrap();
     assert_eq!(config.storage.memory_limit, 64 << 20);
-    assert_eq!(config.data_dir.unwrap().as_os_str().as_encoded_bytes(), b"/\xff");
+    assert_eq!(config.data_dir.as_ref().unwrap().as_os_str().as_encoded_bytes(), b"/\xff");
     assert_eq!(config.join, ["a:1", "b:2", "c:3"]);
     assert_eq!(
         distkv_options::for_client(options).client_options().timeout,

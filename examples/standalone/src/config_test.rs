@@ -161,7 +161,7 @@ fn what_nobody_says_has_the_default() {
 #[test]
 fn disk_or_memory_is_one_question() {
     let place = |line: &[&str], text: &str| {
-        flags(line).over(file(text).unwrap()).node_config().map(|config| config.data_dir)
+        flags(line).over(file(text).unwrap()).node_config().map(|config| config.config.data_dir)
     };
     assert_eq!(place(&["--in-memory"], "").unwrap(), None);
     assert_eq!(place(&["--in-memory"], "data_dir = \"/d\"").unwrap(), None);

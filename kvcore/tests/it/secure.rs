@@ -150,6 +150,7 @@ impl Secure {
         let endpoint = endpoint.initial_stream_window_size(64 * 1024);
         let mut roots = RootCertStore::empty();
         roots.add(self.ca.issuer.der().clone()).unwrap();
+        #[expect(deprecated, reason = "ring is the only provider")]
         let config = ClientConfig::builder().with_root_certificates(roots);
         let (config, token) = match login {
             Login::Plaintext(token) => {

@@ -72,18 +72,19 @@ fn a_member_of_another_cluster_is_no_member_and_one_that_was_removed_neither() {
 #[tokio::test]
 async fn a_node_that_is_not_serving_gives_the_cause() {
     let check = async |handlers: &Handlers, cause: &str| {
-        let answer = handlers.handle(&Arc::default(), message::Route {}.into(), PING);
+        let answer =
+            handlers.handle(&Arc::default(), message::Route {}.into(), Duration::from_secs(1));
         let error = answer.await.unwrap_err();
         assert_eq!(error.kind(), Kind::Unavailable);
         assert!(error.to_string().contains(cause), "{error}");
     };
-    let handlers = Handlers::new(1);
+    let handlers = Handlers::new(1).unwrap();
     check(&handlers, "starting").await;
     handlers.close();
     check(&handlers, "stopped").await;
     let failed = Departure::Damaged("bad checksum".into());
     for (departure, cause) in [(Departure::Removed, "removed"), (failed, "failed: bad checksum")] {
-        let handlers = Handlers::new(1);
+        let handlers = Handlers::new(1).unwrap();
         handlers.depart(departure);
         check(&handlers, cause).await;
         handlers.close();

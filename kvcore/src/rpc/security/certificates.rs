@@ -175,6 +175,10 @@ impl Files {
 
     fn parse(&self, contents: Contents) -> Result<Loaded> {
         let [ca_pem, cert_pem, key_pem] = &contents;
+        #[expect(
+            deprecated,
+            reason = "ring has no post-quantum key exchange; docs/security.md states that limit"
+        )]
         let provider = Arc::new(crypto::ring::default_provider());
         let (authorities, mut roots) = (certificates(&self.ca, ca_pem)?, RootCertStore::empty());
         let ca_expiry = authorities.iter().filter_map(expiry).min();
