@@ -19,6 +19,8 @@ const MAX_AGE: Duration = Duration::from_secs(2);
 const PERIOD: Duration = Duration::from_millis(400);
 const RETRY: Duration = Duration::from_millis(50);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
+/// Holds the longest prefix as JSON.
+const MAX_CHANGE_BYTES: usize = 128 * 1024;
 
 /// Commits a change, then gives the reachable members time to apply it.
 pub(crate) async fn change(
@@ -27,6 +29,9 @@ pub(crate) async fn change(
     timeout: Duration,
 ) -> Result<message::AccessChanged> {
     level::require(core.state().level, level::ACCESS_CONTROL, "managing users")?;
+    if request.json.len() > MAX_CHANGE_BYTES {
+        return Err(Error::new(Kind::TooLarge, "the name or prefix is too long; shorten it"));
+    }
     let deadline = Instant::now() + timeout;
     core.decide(
         &Change::Access { change: parse(&request.json)?, session_key: access::secret()? },
