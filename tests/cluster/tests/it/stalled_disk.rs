@@ -78,3 +78,21 @@ fn reads_from_disk_run_in_parallel_and_block_no_cached_read() {
     assert!(gets.into_iter().all(|get| get.wait().unwrap().is_some()));
     assert!(deletes.wait().unwrap().iter().all(Result::is_ok));
 }
+
+#[test]
+fn slow_requests_and_slow_syncs_are_logged_without_their_data() {
+    let stage = Stage::new();
+    let mut node = stage.seat("node").on_power().with(&["--partitions=1"]);
+    node.start();
+    let client = patient(&node.address);
+    let logged = |line| {
+        eventually(TIMEOUT, line, || node.stderr().contains(line).then_some(()).ok_or("not logged"))
+    };
+    node.power().rule(&["stall sync /data/log/*.log"]);
+    let put = client.put("secret".into(), "secret".into(), CallOptions::default());
+    logged("slow request");
+    node.power().rule(&[]);
+    put.wait().unwrap();
+    logged("slow fsync");
+    assert!(!node.stderr().contains("secret"));
+}
