@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-Permission: TypeAlias = Literal["read", "write", "readwrite"]
+_Permission: TypeAlias = Literal["read", "write", "readwrite"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -12,7 +12,7 @@ class Grant:
 
     prefix: bytes
     """Empty for all keys."""
-    permission: Permission
+    permission: _Permission
     """`read`, `write` or `readwrite`."""
 
 
