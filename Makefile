@@ -353,7 +353,7 @@ profile: $(BINARY) ## profile put and get: latency per stage, and flame graphs i
 	export DISTKV_LOG=off,stages=trace; $(BENCH) profile -- stages
 	$(BENCH) profile -- flames
 
-bench-security: $(BINARY) ## measure the cost of TLS, access control and metrics (3 minutes)
+bench-security: $(BINARY) ## measure the cost of TLS, access control and metrics (5 minutes)
 	$(BENCH) security
 
 bench-bindings: build ## measure each binding's call overhead relative to Rust: LANGUAGES="C Python"

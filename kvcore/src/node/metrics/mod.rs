@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use prometheus::{IntCounterVec, Opts, Registry, TextEncoder};
 
-pub(crate) use self::requests::Requests;
+pub(crate) use self::requests::{InFlight, Requests};
 use super::context::Core;
 use crate::types::{Error, Kind, Result};
 

@@ -23,7 +23,7 @@ use crate::node::admin;
 use crate::node::admin::{access, checks, upgrade};
 use crate::node::context::{Core, Departure};
 use crate::node::health::report;
-use crate::node::metrics::Metrics;
+use crate::node::metrics::{InFlight, Metrics};
 use crate::node::replicas::quiescence;
 use crate::placement::Assignment;
 use crate::raft::blocking;
@@ -143,6 +143,7 @@ impl Handlers {
     fn dispatch(
         &self,
         core: Arc<Core>,
+        timer: &mut Option<InFlight>,
         caller: &Caller,
         request: request::Body,
         timeout: Duration,
@@ -159,8 +160,13 @@ impl Handlers {
             }
             request::Body::Execute(execute) => {
                 let room = self.in_flight.take(kv::weight(&execute))?;
+                // Timed in place, which saves an allocation on the hot path.
+                let timer = timer.take();
                 Box::pin(async move {
                     let executed = kv::run(&core, execute, room, timeout).await;
+                    if let Some(timer) = timer {
+                        timer.finish(executed.as_ref().err().map(Error::kind));
+                    }
                     executed.map(reply::Body::Executed)
                 })
             }
@@ -231,13 +237,14 @@ impl Handler for Handlers {
             Err(error) => return failed(error),
         };
         let timed = class != Class::Node && !core.config.disable_request_metrics;
-        let timer =
+        let mut timer =
             timed.then(|| self.metrics.requests.begin(operation, &request, timeout)).flatten();
         let action = (class == Class::AdminChange || matches!(request, request::Body::Join(_)))
             .then(|| {
                 AdminAction::begin(user_name(&core.state(), &origin.principal), origin.ip, &request)
             });
-        let mut answer = self.dispatch(core, caller, request, timeout).unwrap_or_else(failed);
+        let mut answer =
+            self.dispatch(core, &mut timer, caller, request, timeout).unwrap_or_else(failed);
         if let Some(action) = action {
             answer = answer.inspect(|result| action.finish(result.as_ref().err())).boxed();
         }

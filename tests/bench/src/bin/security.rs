@@ -20,10 +20,10 @@ const TURN: Duration = Duration::from_millis(250);
 #[derive(Parser)]
 struct CommandLine {
     /// Times that the clusters are started afresh
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 12)]
     starts: usize,
     /// Turns of 0.25 s per start, cluster and workload
-    #[arg(long, default_value_t = 24)]
+    #[arg(long, default_value_t = 6)]
     turns: usize,
 }
 
@@ -38,20 +38,22 @@ fn main() -> ExitCode {
             plaintext(&stage, "bare", &["--disable-request-metrics"]),
         ];
         for (workload, rates) in rates.iter_mut().enumerate() {
-            // The first four turns warm up.
-            for turn in 0..line.turns + 4 {
-                let mut row = [0.0; 3];
+            // Turns of one start are correlated, so each start gives one sample. The first two turns warm up.
+            let mut row = [0.0; 3];
+            for turn in 0..line.turns + 2 {
+                let weight = if turn < 2 { 0.0 } else { 1.0 / line.turns as f64 };
                 for nth in (0..3).map(|step| (turn + step * (1 + turn % 2)) % 3) {
                     let client = &clusters[nth].0;
-                    row[nth] = match workload {
-                        0 => rate(turn, |key| {
-                            client.put(key, vec![7; 256].into(), CallOptions::default())
-                        }),
-                        _ => rate(turn, |key| client.get(key, CallOptions::default())),
-                    };
+                    row[nth] += weight
+                        * match workload {
+                            0 => rate(turn, |key| {
+                                client.put(key, vec![7; 256].into(), CallOptions::default())
+                            }),
+                            _ => rate(turn, |key| client.get(key, CallOptions::default())),
+                        };
                 }
-                rates.extend((turn >= 4).then_some(row));
             }
+            rates.push(row);
         }
     }
     let mut verdict = Verdict::default();
