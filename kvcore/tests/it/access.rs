@@ -207,3 +207,19 @@ fn silent_connections_are_limited_and_lock_nobody_out() {
         assert_eq!(connection.peek(&mut [0]).unwrap(), 0, "the node closes it");
     }
 }
+
+#[test]
+fn a_node_that_required_tls_serves_plaintext_only_when_told_to() {
+    let ca = Authority::new();
+    let mut options = ca.node_options();
+    options.data_dir = Some(ca.dir.path().join("data"));
+    Node::start_with(options.clone()).wait().unwrap().close().unwrap();
+    options.tls = TlsConfig::default();
+    for (allow_plaintext, starts) in [(false, false), (true, true), (false, true)] {
+        options.allow_plaintext = allow_plaintext;
+        assert_eq!(
+            Node::start_with(options.clone()).wait().and_then(|node| node.close()).is_ok(),
+            starts
+        );
+    }
+}

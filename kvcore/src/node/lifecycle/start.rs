@@ -226,6 +226,7 @@ impl Ground {
         };
         let known = identity.is_some();
         let identity = identity.unwrap_or_else(|| Identity::new(&seam));
+        directory.iter().try_for_each(|directory| directory.check_tls(&config))?;
         let Listening { bound, http, address, pool, handlers } =
             listen(&config, &identity, &seam).await?;
         let handlers = Door(handlers);
@@ -309,12 +310,14 @@ impl Ground {
     async fn open(&self) -> Result<Storage> {
         let directory = self.directory.clone();
         let (config, seed) = (self.config.storage.clone(), self.seam.entropy.next_u64());
+        let options = self.config.clone();
         let (storage, peers, _directory) = blocking(move || {
             let path = directory.as_deref().map(Directory::path);
             if let Some(path) = path {
                 space::make_room(path, &config)?;
             }
             let storage = Storage::open(path, &config, seed)?;
+            directory.iter().try_for_each(|directory| directory.record_tls(&options))?;
             let peers = path.map(incarnation::load);
             // If nobody waits any more, the storage is closed before the directory is free.
             Ok((storage, peers, directory))

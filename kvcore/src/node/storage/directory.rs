@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use super::corruption::DAMAGED;
 use super::identity::{self, Identity};
 use super::space::{RESERVE, is_reserve};
+use crate::types::config::NodeOptions;
 use crate::types::os::{PinnedPath, create_private_dir, private_file};
 use crate::types::{Error, Kind, NodeId, Result};
 use crate::wal;
@@ -18,6 +19,8 @@ pub(crate) const STATE: &str = "state";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const PEERS: &str = "distkv-peers.json";
 const LOCK: &str = "LOCK";
+/// An empty file: the node last ran with TLS required.
+const TLS_REQUIRED: &str = "distkv-tls-required";
 
 /// The subdirectories whose contents belong to the node.
 const SUBDIRECTORIES: [&str; 6] =
@@ -77,6 +80,35 @@ impl Directory {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Keeps a forgotten option from opening a secured store to everyone.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the node last required TLS and would now serve plaintext without being told to.
+    pub(crate) fn check_tls(&self, options: &NodeOptions) -> Result<()> {
+        if options.tls.is_enabled()
+            || options.allow_plaintext
+            || options.same_user_only
+            || !self.path.join(TLS_REQUIRED).exists()
+        {
+            return Ok(());
+        }
+        let message = "this node last ran with TLS; set tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
+        Err(Error::new(Kind::InvalidArgument, message).with("data_dir", self.path.display()))
+    }
+
+    /// Records whether the node requires TLS. Blocks.
+    pub(crate) fn record_tls(&self, options: &NodeOptions) -> Result<()> {
+        let marker = self.path.join(TLS_REQUIRED);
+        match marker.symlink_metadata() {
+            Ok(found) if options.allow_plaintext && found.len() == 0 => fs::remove_file(marker)?,
+            Err(_) if options.tls.is_enabled() && !options.allow_plaintext => {
+                drop(private_file().open(marker)?)
+            }
+            _ => return Ok(()),
+        }
+        Ok(File::open(&self.path)?.sync_all()?)
     }
 
     /// Renames the subdirectories of a node that was replaced to `NAME.old-NODE`.
