@@ -102,6 +102,16 @@ def test_refused_commands_change_nothing() -> None:
     assert key.stat().st_mode & 0o777 == 0o600
 
 
+def test_reissuing_keeps_a_combined_bundle() -> None:
+    cli("certs ca first")
+    cli("certs ca second")
+    cli("certs client root --ca first --out rotated")
+    both = Path("first/ca.crt").read_text() + Path("second/ca.crt").read_text()
+    Path("rotated/ca.crt").write_text(both)
+    cli("certs client root --ca second --out rotated --force")
+    assert Path("rotated/ca.crt").read_text() == both
+
+
 def test_the_matching_ca_of_a_bundle_signs() -> None:
     cli("certs ca old")
     cli("certs ca new")

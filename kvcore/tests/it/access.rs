@@ -223,3 +223,22 @@ fn a_node_that_required_tls_serves_plaintext_only_when_told_to() {
         );
     }
 }
+
+#[test]
+fn concatenated_bundles_load_and_a_key_given_as_a_path_is_not_repeated() {
+    let (ca, other) = (Authority::new(), Authority::new());
+    let mut options = ca.node_options();
+    let (dir, read) =
+        (options.tls.dir.clone().unwrap(), |path| std::fs::read_to_string(path).unwrap());
+    let (ours, theirs) = (read(dir.join("ca.crt")), read(other.issue("node", 60).join("ca.crt")));
+    for bundle in [
+        format!("{theirs}\u{feff}{ours}"),
+        format!("{}{ours}", theirs.trim()),
+        format!("{}\u{feff}{ours}", theirs.trim()),
+    ] {
+        std::fs::write(dir.join("ca.crt"), bundle).unwrap();
+        Node::start_with(options.clone()).wait().unwrap().close().unwrap();
+    }
+    options.tls.key = Some(read(dir.join("tls.key")).into());
+    assert!(!Node::start_with(options).wait().err().unwrap().to_string().contains("PRIVATE KEY"));
+}

@@ -119,14 +119,20 @@ impl Certificates {
 
     /// Polls the files until it is dropped.
     pub(in crate::rpc) async fn watch(self: Arc<Self>) {
+        let mut logged = None;
         loop {
             tokio::time::sleep(POLL).await;
             let this = self.clone();
             let Ok(reloaded) = tokio::task::spawn_blocking(move || this.reload()).await else {
                 continue;
             };
-            if let (false, Err(error)) =
-                (self.reload_failed.swap(reloaded.is_err(), Ordering::Relaxed), reloaded)
+            self.reload_failed.store(reloaded.is_err(), Ordering::Relaxed);
+            let before = std::mem::replace(
+                &mut logged,
+                reloaded.as_ref().err().map(|error| error.message().to_owned()),
+            );
+            if let Err(error) = reloaded
+                && logged != before
             {
                 tracing::warn!(%error, "the changed TLS files were rejected; the previous ones stay in use");
             }
@@ -202,7 +208,7 @@ impl Files {
             Some((cert_file, key_file)) => {
                 chain = certificates(cert_file, cert_pem)?;
                 // Without the cause, which may quote the file.
-                let key = PrivateKeyDer::from_pem_slice(without_bom(key_pem)).map_err(|_| invalid(key_file, "the file holds no unencrypted PEM private key; convert it with `openssl pkey`"))?;
+                let key = PrivateKeyDer::from_pem_slice(&separated(key_pem)).map_err(|_| invalid(key_file, "the file holds no unencrypted PEM private key; convert it with `openssl pkey`"))?;
                 const BAD_PAIR: &str = "the certificate must be X.509 v3 and match its key (RSA of 2048 bits or more, P-256, P-384 or Ed25519)";
                 if let Some((host, (leaf, rest))) = self.host.as_ref().zip(chain.split_first()) {
                     servers.verify_server_cert(leaf, rest, host, &[], UnixTime::now()).map_err(bad(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host; see `distkv certs node`"))?;
@@ -240,6 +246,13 @@ impl Files {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
+    // The text is not repeated: it may be a private key, as PEM or in base64.
+    if ["-----BEGIN", "LS0tLS1CRUdJT"].iter().any(|start| path.to_string_lossy().contains(start)) {
+        return Err(Error::new(
+            Kind::InvalidArgument,
+            "a TLS option holds the contents of a file; give the file's path",
+        ));
+    }
     let mut bytes = Vec::new();
     let read =
         path.metadata().and_then(|found| match found.is_file() && found.len() <= MAX_FILE_BYTES {
@@ -250,14 +263,16 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn without_bom(pem: &[u8]) -> &[u8] {
-    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
+/// Starts each section on a line of its own. The parser skips one that follows a byte order mark, or a file without
+/// a final newline.
+fn separated(pem: &[u8]) -> Vec<u8> {
+    String::from_utf8_lossy(pem).replace("-----BEGIN", "\n-----BEGIN").into_bytes()
 }
 
 fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>> {
-    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_bom(pem)).collect();
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&separated(pem)).collect();
     parsed.ok().filter(|found| !found.is_empty()).ok_or_else(|| {
-        invalid(path, "the file must hold complete PEM certificates (BEGIN CERTIFICATE), in UTF-8")
+        invalid(path, "the file must hold complete PEM certificates in UTF-8; convert DER with `openssl x509 -inform der`")
     })
 }
 

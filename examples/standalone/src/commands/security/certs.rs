@@ -96,7 +96,16 @@ impl Issue {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let (authority, key) = (Authority::read(&self.ca)?, new_key()?);
         let certificate = authority.sign(params, &key)?;
-        let files = [(CA_CERT, authority.bundle), (KEY, key.serialize_pem()), (CERT, certificate)];
+        // During a CA rotation the existing bundle holds the old CA too, which must stay trusted.
+        let compact = |pem: &str| pem.split_whitespace().collect::<String>();
+        let existing = pem_files::read(&self.out.join(CA_CERT)).ok();
+        let kept =
+            existing.filter(|existing| compact(existing).contains(&compact(&authority.bundle)));
+        let files = [
+            (CA_CERT, kept.unwrap_or(authority.bundle)),
+            (KEY, key.serialize_pem()),
+            (CERT, certificate),
+        ];
         save(&self.out, &files, self.force)
     }
 }
