@@ -75,7 +75,7 @@ fn a_directory_in_use_is_left_alone() {
     let node = Node::start(NodeConfig { data_dir, ..NodeConfig::default() }).wait().unwrap();
     let error = inspect(&dir.path().join("node"), true).unwrap_err();
     assert_eq!(error.kind(), Kind::InvalidArgument);
-    assert!(error.message().contains("in use"), "{error}");
+    assert!(error.message().contains("already open"), "{error}");
     node.close().unwrap();
 }
 

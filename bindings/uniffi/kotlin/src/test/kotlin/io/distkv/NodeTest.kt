@@ -66,7 +66,7 @@ class NodeTest {
     fun `two nodes do not share a directory`(@TempDir dir: Path) = runBlocking {
         Node.start(dir.toString()).use {
             val error = assertThrows<DistkvException.InvalidArgument> { Node.start(dir.toString()) }
-            assertEquals(true, error.message?.contains("in use by another"), error.message)
+            assertEquals(true, error.message?.contains("already open in this process"), error.message)
         }
     }
 
