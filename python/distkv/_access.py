@@ -1,9 +1,7 @@
 """Users, roles and grants, as `Client.access_list` returns them."""
 
 from dataclasses import dataclass
-from typing import Literal, TypeAlias
-
-_Permission: TypeAlias = Literal["read", "write", "readwrite"]
+from typing import Literal
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -12,7 +10,7 @@ class Grant:
 
     prefix: bytes
     """Empty for all keys."""
-    permission: _Permission
+    permission: Literal["read", "write", "readwrite"]
     """`read`, `write` or `readwrite`."""
 
 

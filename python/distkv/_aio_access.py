@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
-from ._access import AccessList, _Permission
+from ._access import AccessList
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -40,7 +40,12 @@ class AccessMethods:
         await self._client.revoke_role(user, role, timeout=timeout)
 
     async def grant_prefix(
-        self, role: str, prefix: Buffer | str, permission: _Permission, *, timeout: float | None = None
+        self,
+        role: str,
+        prefix: Buffer | str,
+        permission: Literal["read", "write", "readwrite"],
+        *,
+        timeout: float | None = None,
     ) -> None:
         """Sets a role's permission on a key prefix: `read`, `write` or `readwrite`. An empty prefix covers all keys."""
         await self._client.grant_prefix(role, prefix, permission, timeout=timeout)

@@ -9,7 +9,7 @@ from typing import Any, ClassVar, Final, Generic, Literal, Self, TypeAlias, Type
 
 from typing_extensions import Buffer
 
-from ._access import AccessList, _Permission
+from ._access import AccessList
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
 from ._settings import ClientSettings, Settings
@@ -218,7 +218,12 @@ class Client:
     def grant_role(self, user: str, role: str, *, timeout: float | None = None) -> None: ...
     def revoke_role(self, user: str, role: str, *, timeout: float | None = None) -> None: ...
     def grant_prefix(
-        self, role: str, prefix: _Bytes, permission: _Permission, *, timeout: float | None = None
+        self,
+        role: str,
+        prefix: _Bytes,
+        permission: Literal["read", "write", "readwrite"],
+        *,
+        timeout: float | None = None,
     ) -> None: ...
     def revoke_prefix(self, role: str, prefix: _Bytes, *, timeout: float | None = None) -> None: ...
     def create_token(self, user: str, *, timeout: float | None = None) -> str: ...
