@@ -87,7 +87,8 @@ header_alone() {
 }
 
 memcheck() {
-    timeout --foreground 300 valgrind --quiet --suppressions="$repo/bindings/c/distkv.supp" --leak-check=full --show-leak-kinds=definite,indirect,possible \
+    # With a cache of stacks, valgrind attributes the memory of a running thread to one that has ended.
+    GLIBC_TUNABLES=glibc.pthread.stack_cache_size=0 timeout --foreground 300 valgrind --quiet --suppressions="$repo/bindings/c/distkv.supp" --leak-check=full --show-leak-kinds=definite,indirect,possible \
         --errors-for-leak-kinds=definite,indirect,possible --num-callers=30 --error-exitcode=9 "$@"
 }
 # Whether a check ends a faulty program with its own exit code, and says what it found.
