@@ -18,6 +18,8 @@ use kvcore::api::{CallOptions, Client, ClientOptions};
 use kvcore::types::Token;
 
 const MIB: u64 = 1 << 20;
+/// The target for a node with a `memory_limit` of 64 MiB, queues and receive buffers included.
+const PEAK_MIB: f64 = 164.0;
 const PARTITIONS: u16 = 8;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Who scan at once.
@@ -44,6 +46,7 @@ fn main() -> ExitCode {
     let span = Duration::from_secs(line.seconds);
     let mut verdict = Verdict::default();
     after_a_storm(line.writes, &mut verdict);
+    with_a_stalled_disk(line.writes, &mut verdict);
     beside_one_that_stands_still(span, &mut verdict);
     beside_scans(span, &mut verdict);
     beside_scans_of_a_member(span, &mut verdict);
@@ -76,7 +79,21 @@ fn after_a_storm(writes: usize, verdict: &mut Verdict) {
     let soon = SOON.as_secs();
     verdict.at_least(&format!("of that rate within {soon} s of a storm"), best / before, 0.7);
     let peak = peak_memory(cluster.seats[0].pid()) / MIB;
-    verdict.at_most("MiB of a node that may take 64 for its state", peak as f64, 164.0);
+    verdict.at_most("MiB of a node that may take 64 for its state", peak as f64, PEAK_MIB);
+}
+
+/// Peak memory over two bursts, the first of which fills every queue because the log cannot sync.
+fn with_a_stalled_disk(writes: usize, verdict: &mut Verdict) {
+    let stage = Stage::new();
+    let flags = ["--partitions=8", "--memory-limit=64MiB"];
+    let cluster = Cluster::found(vec![stage.seat("node").on_power()], &flags);
+    let clients: Vec<_> = (0..8).map(|_| connect(&cluster.endpoints()).unwrap()).collect();
+    for rules in [&["stall sync */log/*.log"][..], &[]] {
+        cluster.seats[0].power().rule(rules);
+        storm(&clients, writes, &Bytes::from(vec![7; 16 * 1024]));
+    }
+    let peak = peak_memory(cluster.seats[0].pid()) / MIB;
+    verdict.at_most("MiB of that node after a stalled disk", peak as f64, PEAK_MIB);
 }
 
 /// Writes a second of four callers who make one after the other; those that are refused do not count.
