@@ -1,7 +1,7 @@
 //! Atomic file replacement: writes `FILE.part`, then syncs it and renames it to `FILE`.
 
 use std::fs::{self, File};
-use std::io::{Seek, SeekFrom, Write};
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -104,6 +104,14 @@ pub fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(ending);
     name.into()
+}
+
+/// Whether a file begins with `head`, or was cut off within it. An unreadable file does not.
+pub fn begins_with(path: &Path, head: &[u8]) -> bool {
+    let mut found = Vec::new();
+    let read =
+        File::open(path).and_then(|file| file.take(head.len() as u64).read_to_end(&mut found));
+    read.is_ok() && head.starts_with(&found)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use kvcore::api::{Error, Kind, Result};
 
-use super::atomic_file::{Part, beside};
+use super::atomic_file::{Part, begins_with, beside};
 use super::source::Place;
 
 /// How often it is written down.
@@ -23,6 +23,21 @@ impl Progress {
     /// That of a file.
     pub fn of(file: &Path) -> Progress {
         Progress { path: beside(file, ".progress"), saved: None }
+    }
+
+    /// Refuses to replace or delete a file of the checkpoint's name that `load` did not write.
+    ///
+    /// # Errors
+    /// `InvalidArgument` naming the file.
+    pub fn check_replaceable(&self) -> Result<()> {
+        for path in [&self.path, &Part::of(&self.path)] {
+            if path.exists() && !begins_with(path, b"{\"offset\":") {
+                let message =
+                    "the file exists and is not a checkpoint; move it or rename the input";
+                return Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()));
+            }
+        }
+        Ok(())
     }
 
     /// What was written down by whoever was broken off; the beginning if there is nothing.

@@ -4,10 +4,9 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read};
 use std::path::Path;
 
-use clap::ValueEnum;
 use kvcore::api::{Bytes, Error, Kind, Result};
 
-use super::atomic_file::Part;
+use super::atomic_file::{Part, begins_with};
 use super::codec::Format;
 use super::source::LINE_BYTES;
 
@@ -61,18 +60,17 @@ impl Beginning {
         Ok(found)
     }
 
-    /// Refuses to overwrite a `FILE.part` that no earlier dump left behind.
+    /// Refuses to overwrite a `FILE.part` unless it is empty or begins like a dump in this format.
     ///
     /// # Errors
     /// `InvalidArgument` naming the file.
-    pub fn check_replaceable(file: &Path) -> Result<()> {
+    pub fn check_replaceable(file: &Path, format: Format) -> Result<()> {
         let part = Part::of(file);
-        if !part.is_file()
-            || Format::value_variants().iter().any(|format| Beginning::of(file, *format).is_ok())
-        {
+        let is_dump = |found: Beginning| found.lines > 0 || begins_with(&part, b"{\"key");
+        if !part.is_file() || Beginning::of(file, format).is_ok_and(is_dump) {
             return Ok(());
         }
-        let message = "the temporary file exists and is not an interrupted dump; move it or choose another name";
+        let message = "the temporary file exists and is not an interrupted dump in this format; move it or choose another name";
         Err(Error::new(Kind::InvalidArgument, message).with("file", part.display()))
     }
 }

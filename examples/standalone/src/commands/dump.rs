@@ -89,7 +89,7 @@ impl Dump {
     /// What was dumped before and is to be gone on with.
     fn beginning(&self) -> Result<Beginning> {
         if !self.resume {
-            self.file().map_or(Ok(()), Beginning::check_replaceable)?;
+            self.file().map_or(Ok(()), |file| Beginning::check_replaceable(file, self.format))?;
             return Ok(Beginning::default());
         }
         let Some(file) = self.file() else {

@@ -87,6 +87,7 @@ impl Load {
             return Err(error.with("file", self.file.display()));
         }
         let progress = lasting.then(|| Progress::of(&self.file));
+        progress.iter().try_for_each(Progress::check_replaceable)?;
         let place = match &progress {
             Some(progress) if self.resume => progress.read()?,
             _ => Place::default(),

@@ -172,11 +172,18 @@ fn whatever_verify_calls_sound_opens() {
 }
 
 #[test]
-fn a_dump_leaves_a_foreign_temporary_file_alone() {
-    let stage = Stage::new();
-    let (file, part) = (stage.path().join("notes"), stage.path().join("notes.part"));
-    fs::write(&part, "chapter one\n").unwrap();
-    distkv(&["dump", file.to_str().unwrap(), "--endpoints", &cluster::unused_address()])
-        .assert_refused("InvalidArgument", &["notes.part"]);
-    assert_eq!(fs::read_to_string(part).unwrap(), "chapter one\n");
+fn dump_and_load_leave_foreign_temporary_files_alone() {
+    for (command, name) in
+        [("dump", "notes.part"), ("load", "notes.progress"), ("load", "notes.progress.part")]
+    {
+        for text in ["chapter one\n", "no newline", "\0\0\0", "two\tcolumns\n"] {
+            let stage = Stage::new();
+            let (file, foreign) = (stage.path().join("notes"), stage.path().join(name));
+            fs::write(&file, "").unwrap();
+            fs::write(&foreign, text).unwrap();
+            distkv(&[command, file.to_str().unwrap(), "--endpoints", &cluster::unused_address()])
+                .assert_refused("InvalidArgument", &[name]);
+            assert_eq!(fs::read_to_string(foreign).unwrap(), text);
+        }
+    }
 }
