@@ -75,9 +75,12 @@ impl Router {
                 }
                 kind => kind,
             };
-            Error::new(kind, "no endpoint answers; check the addresses and that a node is running")
-                .with("endpoints", router.0.endpoints.join(","))
-                .because(error)
+            Error::new(
+                kind,
+                "cannot connect; check the addresses and that the nodes are running and healthy",
+            )
+            .with("endpoints", router.0.endpoints.join(","))
+            .because(error)
         })?;
         Ok(router)
     }

@@ -15,7 +15,7 @@ use crate::output::report;
 #[derive(Args)]
 pub struct Check {
     /// Repeat the check until it passes, for at most this long [default: 300]
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300")]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300", value_parser = parse_wait)]
     wait: Option<Seconds>,
     /// Print a JSON object: ok, problems
     #[arg(long)]
@@ -30,6 +30,10 @@ pub struct OkToStop {
     node: NodeName,
     #[command(flatten)]
     check: Check,
+}
+
+fn parse_wait(text: &str) -> std::result::Result<Seconds, String> {
+    text.parse().map_err(|error| format!("{error}; put a --wait without a number last"))
 }
 
 impl OkToStop {

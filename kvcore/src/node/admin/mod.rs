@@ -358,7 +358,7 @@ fn check_removal(core: &Core, node: NodeId) -> Result<()> {
     if left * 2 <= voters.len() {
         return Err(Error::new(
             Kind::InvalidArgument,
-            "the node is needed: without it the metadata group has no majority",
+            "the node is needed: without it the metadata group has no majority; restart the nodes that are down",
         )
         .with("node", node)
         .with("voters", voters.len())
@@ -393,11 +393,14 @@ fn check_partitions(state: &State, node: NodeId, alive: &BTreeSet<NodeId>) -> Re
                 }
                 _ => continue,
             };
-            return Err(Error::new(Kind::InvalidArgument, format!("the node is needed: {reason}"))
-                .with("node", node)
-                .with("partition", partition)
-                .with("replicas", replicas.len())
-                .with("reachable", left));
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                format!("the node is needed: {reason}; restart the nodes that are down"),
+            )
+            .with("node", node)
+            .with("partition", partition)
+            .with("replicas", replicas.len())
+            .with("reachable", left));
         }
     }
     Ok(())
