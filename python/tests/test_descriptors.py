@@ -30,3 +30,14 @@ def test_excess_clients_are_refused_while_writes_and_joins_go_on(tmp_path):
             for number in range(20):
                 first.put(str(number), os.urandom(1 << 20))
             assert len(first.members()) == 2
+
+
+def test_the_library_leaves_the_limit_of_its_host_alone(run, tmp_path):
+    program = f"""
+        import resource, distkv
+        limit = (512, resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+        resource.setrlimit(resource.RLIMIT_NOFILE, limit)
+        with distkv.open({str(tmp_path / "data")!r}):
+            print(resource.getrlimit(resource.RLIMIT_NOFILE) == limit)
+    """
+    assert run(program).stdout == "True\n"

@@ -117,10 +117,11 @@ fn the_policy_needs_its_feature_level_and_survives_a_restart() {
         (options.data_dir, options.feature_level) = (Some(ca.dir.path().join("data")), Some(level));
         let mut cluster =
             Secure { nodes: vec![Node::start_with(options.clone()).wait().unwrap()], ca };
-        assert_eq!(
-            cluster.admin().create_token("root", long()).wait().unwrap_err().kind(),
-            Kind::Unsupported
-        );
+        let refused = cluster.admin().create_token("root", long()).wait().unwrap_err();
+        assert_eq!(refused.kind(), Kind::Unsupported);
+        for remedy in ["distkv upgrade finalize", "finalize_upgrade()"] {
+            assert!(refused.message().contains(remedy), "{refused}");
+        }
         cluster.admin().finalize_upgrade(long()).wait().unwrap();
         block_on(cluster.user("a", Permission::Read, "a"));
         cluster.admin().create_token("a", long()).wait().unwrap();

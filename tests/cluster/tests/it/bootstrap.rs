@@ -44,7 +44,8 @@ fn wiped_nodes_make_no_second_cluster_while_a_member_is_unreachable() {
         seat.begin();
     }
     for seat in &mut cluster.seats[..2] {
-        seat.wait_exit(Duration::from_secs(30)).assert_refused("Unavailable", &[]);
+        seat.wait_exit(Duration::from_secs(30))
+            .assert_refused("Unavailable", &["bootstrap_expect=`3`", "missing="]);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Stage, distkv, eventually};
+use cluster::{Cluster, Stage, distkv, distkv_with, eventually};
 use kvcore::api::Retune;
 
 #[test]
@@ -45,6 +45,23 @@ fn a_node_without_its_share_starts_with_a_warning_and_counts_as_lagging() {
         distkv(&["health", "--wait", "30", "--endpoints", &second.address]).ok(),
         "healthy\n"
     );
+}
+
+#[test]
+fn an_in_memory_cluster_keeps_its_keys_through_a_rolling_restart() {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 3, &["--in-memory"]);
+    let all = cluster.endpoints();
+    let endpoints = format!("--endpoints={all}");
+    let lines: String = (100..200).map(|key| format!("{key}\t{}\n", "v".repeat(50_000))).collect();
+    distkv_with(&["load", "-", "--format=tsv", &endpoints], lines.clone().into_bytes()).ok();
+    for seat in &mut cluster.seats {
+        distkv(&["ok-to-stop", &seat.address, "--wait=50", &endpoints]).ok();
+        seat.ask_to_end("TERM");
+        seat.set(&["--in-memory", "--join", &all]);
+        seat.start();
+    }
+    assert!(distkv(&["scan", "--timeout=30", &endpoints]).ok() == lines, "keys were lost");
 }
 
 #[test]
