@@ -112,6 +112,18 @@ def test_reissuing_keeps_a_combined_bundle() -> None:
     assert Path("rotated/ca.crt").read_text() == both
 
 
+def test_reissuing_never_changes_the_trusted_cas() -> None:
+    cli("certs ca first")
+    cli("certs ca second")
+    cli("certs client root --ca first --out root")
+    before = {path: path.read_bytes() for path in Path("root").iterdir()}
+    assert "lacks the signing CA" in refused("certs client root --ca second --out root --force")
+    assert {path: path.read_bytes() for path in Path("root").iterdir()} == before
+    Path("first/ca.crt").write_text(Path("second/ca.crt").read_text() + Path("first/ca.crt").read_text())
+    cli("certs client root --ca first --out root --force")
+    assert Path("root/ca.crt").read_bytes() == before[Path("root/ca.crt")]
+
+
 def test_the_matching_ca_of_a_bundle_signs() -> None:
     cli("certs ca old")
     cli("certs ca new")

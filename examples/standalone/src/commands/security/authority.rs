@@ -18,6 +18,24 @@ pub struct Authority {
     key: Vec<u8>,
 }
 
+/// A new certificate.
+pub struct Signed {
+    pub pem: String,
+    /// The certificate of the CA that signed it, in DER.
+    issuer: Vec<u8>,
+}
+
+impl Signed {
+    /// Whether a PEM bundle holds the CA that signed it.
+    pub fn is_trusted_by(&self, bundle: &str) -> bool {
+        // A block may follow a byte order mark, or the end of another on the same line.
+        bundle.split("-----BEGIN ").skip(1).any(|block| {
+            x509_parser::pem::parse_x509_pem(format!("-----BEGIN {block}").as_bytes())
+                .is_ok_and(|(_, block)| block.contents == self.issuer)
+        })
+    }
+}
+
 impl Authority {
     pub fn read(dir: &Path) -> Result<Authority> {
         let (bundle_file, key_file) = (dir.join(CA_CERT), dir.join(CA_KEY));
@@ -44,7 +62,7 @@ impl Authority {
     }
 
     /// Issues a PEM certificate for `subject_key`, under the certificate in the bundle that matches the CA's key.
-    pub fn sign(&self, mut params: CertificateParams, subject_key: &KeyPair) -> Result<String> {
+    pub fn sign(&self, mut params: CertificateParams, subject_key: &KeyPair) -> Result<Signed> {
         let refused = |problem: &str| invalid(&self.bundle_file, problem);
         let malformed = || refused("the file must hold only complete PEM certificates");
         let blocks: Option<Vec<Pem>> =
@@ -90,7 +108,7 @@ impl Authority {
                 "cannot sign with a CA whose subject repeats an attribute; use openssl",
             ));
         }
-        Ok(certificate.pem())
+        Ok(Signed { pem: certificate.pem(), issuer: der.to_vec() })
     }
 
     /// The CA's key, if it belongs to this certificate.

@@ -96,16 +96,16 @@ impl Issue {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let (authority, key) = (Authority::read(&self.ca)?, new_key()?);
         let certificate = authority.sign(params, &key)?;
-        // During a CA rotation the existing bundle holds the old CA too, which must stay trusted.
-        let compact = |pem: &str| pem.split_whitespace().collect::<String>();
-        let existing = pem_files::read(&self.out.join(CA_CERT)).ok();
-        let kept =
-            existing.filter(|existing| compact(existing).contains(&compact(&authority.bundle)));
-        let files = [
-            (CA_CERT, kept.unwrap_or(authority.bundle)),
-            (KEY, key.serialize_pem()),
-            (CERT, certificate),
-        ];
+        // A running node reloads these files, so reissuing must not change which CAs it trusts.
+        let (path, mut bundle) = (self.out.join(CA_CERT), authority.bundle);
+        if self.force && path.is_file() {
+            bundle = pem_files::read(&path)?;
+            if !certificate.is_trusted_by(&bundle) {
+                let problem = "the file lacks the signing CA; check --ca, or add the new CA to the file first";
+                return Err(pem_files::invalid(&path, problem));
+            }
+        }
+        let files = [(CA_CERT, bundle), (KEY, key.serialize_pem()), (CERT, certificate.pem)];
         save(&self.out, &files, self.force)
     }
 }
