@@ -71,16 +71,16 @@ pub(crate) fn secret<const N: usize>() -> Result<[u8; N]> {
 /// Checks the name of a user or role.
 ///
 /// # Errors
-/// `InvalidArgument` unless it has 1 to 64 bytes of letters, digits and `-_.@:`.
+/// `InvalidArgument` unless it has 1 to 64 ASCII letters, digits and `-_.@:`.
 pub fn check_name(name: &str) -> Result<()> {
     if (1..=64).contains(&name.len())
-        && name.chars().all(|c| c.is_alphanumeric() || "-_.@:".contains(c))
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.@:".contains(c))
     {
         return Ok(());
     }
     Err(Error::new(
         Kind::InvalidArgument,
-        "a name must have 1 to 64 bytes of letters, digits and -_.@:",
+        "a name must have 1 to 64 ASCII letters, digits and -_.@:",
     )
     .with("name", name.escape_debug().take(20).collect::<String>()))
 }

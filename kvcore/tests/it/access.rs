@@ -145,6 +145,7 @@ fn built_in_and_malformed_names_are_refused() {
         (AccessChange::RemoveRole { role: "admin".into() }, Kind::InvalidArgument),
         (AccessChange::AddUser { user: "node".into() }, Kind::InvalidArgument),
         (AccessChange::AddUser { user: "a\nb".into() }, Kind::InvalidArgument),
+        (AccessChange::AddUser { user: "r\u{43e}\u{43e}t".into() }, Kind::InvalidArgument),
         (AccessChange::AddUser { user: "a".repeat(1 << 20) }, Kind::TooLarge),
         (AccessChange::RemoveUser { user: "typo".into() }, Kind::NotFound),
         (AccessChange::RevokeToken { id: "typo".into() }, Kind::NotFound),
