@@ -227,6 +227,17 @@ fn a_node_that_required_tls_serves_plaintext_only_when_told_to() {
 }
 
 #[test]
+fn a_failed_first_start_with_tls_does_not_require_it_later() {
+    let (ca, plain) = (Authority::new(), Node::start(Default::default()).wait().unwrap());
+    let mut options = ca.node_options();
+    (options.data_dir, options.join) = (Some(ca.dir.path().join("data")), vec![plain.address()]);
+    options.founding.partitions = None;
+    assert!(Node::start_with(options.clone()).wait().is_err());
+    options.tls = TlsConfig::default();
+    Node::start_with(options).wait().unwrap().close().unwrap();
+}
+
+#[test]
 fn concatenated_bundles_load_and_a_key_given_as_a_path_is_not_repeated() {
     let (ca, other) = (Authority::new(), Authority::new());
     let mut options = ca.node_options();

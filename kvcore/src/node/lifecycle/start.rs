@@ -252,6 +252,7 @@ impl Ground {
                 self.seeker().check(place.cluster).await?;
                 let directory = self.directory.as_deref();
                 directory.map_or(Ok(()), Storage::check)?;
+                self.record_tls().await?;
                 (place, self.open().await?)
             }
             None => self.settle(deadline).await?,
@@ -310,14 +311,12 @@ impl Ground {
     async fn open(&self) -> Result<Storage> {
         let directory = self.directory.clone();
         let (config, seed) = (self.config.storage.clone(), self.seam.entropy.next_u64());
-        let options = self.config.clone();
         let (storage, peers, _directory) = blocking(move || {
             let path = directory.as_deref().map(Directory::path);
             if let Some(path) = path {
                 space::make_room(path, &config)?;
             }
             let storage = Storage::open(path, &config, seed)?;
-            directory.iter().try_for_each(|directory| directory.record_tls(&options))?;
             let peers = path.map(incarnation::load);
             // If nobody waits any more, the storage is closed before the directory is free.
             Ok((storage, peers, directory))
@@ -327,6 +326,14 @@ impl Ground {
             peers.start(self.identity.node, &self.pool, &storage, &self.seam);
         }
         Ok(storage)
+    }
+
+    /// Called only once the node is a member, so that a failed first start does not leave it requiring TLS.
+    async fn record_tls(&self) -> Result<()> {
+        let (Some(directory), options) = (self.directory.clone(), self.config.clone()) else {
+            return Ok(());
+        };
+        blocking(move || directory.record_tls(&options)).await
     }
 
     /// Finds a place in a cluster; it is on disk before anything is built on it.
@@ -375,6 +382,7 @@ impl Ground {
             self.identity.save(directory.path())?;
         }
         let place = self.seeker().find(deadline).await?;
+        self.record_tls().await?;
         self.identity.place = Some(place.clone());
         if let Some(directory) = &self.directory {
             self.identity.save(directory.path())?;
