@@ -2,10 +2,12 @@
 
 use kvcore::api::{AccessChange, Kind, Node, Permission, TlsConfig};
 use kvcore::rpc::message::kv_client::KvClient;
-use kvcore::rpc::message::{Attempt, Consistency, GetRequest, Hello, PutRequest, ScanRequest};
+use kvcore::rpc::message::{
+    self, Attempt, Consistency, GetRequest, Hello, PutRequest, ScanRequest,
+};
 use tonic::Code;
 
-use crate::cluster::{PATIENCE, eventually, get};
+use crate::cluster::{PATIENCE, get, metric};
 use crate::secure::{Authority, Login, Secure, block_on, long};
 
 #[test]
@@ -105,7 +107,9 @@ fn a_node_that_could_miss_a_revocation_serves_only_root() {
     };
     assert_eq!(stale_read(&user), None);
     cluster.nodes[1].close().unwrap();
-    eventually("the user is refused", || stale_read(&user) == Some(Code::Unavailable));
+    // The promised bound. A slower machine only makes the last confirmation older.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert_eq!(stale_read(&user), Some(Code::Unavailable));
     assert_eq!(stale_read(&cluster.ca.login("root")), None);
 }
 
@@ -182,6 +186,28 @@ fn host_names_keys_and_the_kind_of_certificate_are_verified() {
 }
 
 #[test]
+fn a_client_refuses_a_server_with_a_user_certificate() {
+    let cluster = Secure::start(1);
+    block_on(async {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, tls) =
+            (listener.local_addr().unwrap().to_string(), cluster.ca.server("root"));
+        let serve = async {
+            let mut open = Vec::new();
+            loop {
+                open.push(tls.accept(listener.accept().await.unwrap().0).await);
+            }
+        };
+        let error = tokio::select! {
+            connected = cluster.client(&address, "root") => connected.err().unwrap(),
+            () = serve => unreachable!(),
+        };
+        assert_eq!(error.kind(), Kind::Unauthenticated);
+        assert!(error.message().contains("not a node certificate"), "{error}");
+    });
+}
+
+#[test]
 fn a_connection_ends_when_its_certificate_expires() {
     let cluster = Secure::start(1);
     block_on(async {
@@ -201,9 +227,8 @@ fn silent_connections_are_limited_and_lock_nobody_out() {
     let silent: Vec<_> =
         (0..300).map(|_| std::net::TcpStream::connect(&address).unwrap()).collect();
     block_on(cluster.client(&address, "root")).unwrap();
-    let metrics = node.metrics().wait().unwrap();
-    let open = metrics.lines().find_map(|line| line.strip_prefix("distkv_connections ")).unwrap();
-    assert!(open.parse::<u32>().unwrap() <= 260, "{open}");
+    let open = metric(node, "connections");
+    assert!(open <= 260, "{open}");
     for connection in silent {
         connection.set_read_timeout(Some(PATIENCE)).unwrap();
         assert_eq!(connection.peek(&mut [0]).unwrap(), 0, "the node closes it");
@@ -235,6 +260,19 @@ fn a_failed_first_start_with_tls_does_not_require_it_later() {
     assert!(Node::start_with(options.clone()).wait().is_err());
     options.tls = TlsConfig::default();
     Node::start_with(options).wait().unwrap().close().unwrap();
+}
+
+#[test]
+fn raft_messages_from_a_non_member_count_as_denials() {
+    let cluster = Secure::start(1);
+    block_on(async {
+        let mut link =
+            cluster.wire(0, &cluster.ca.login("node")).link(Hello::default()).await.unwrap();
+        let body = Some(message::Append::default().into());
+        let refused = link.call(message::Request { body, ..Default::default() }).await;
+        assert_eq!(refused.err(), Some(Kind::PermissionDenied));
+    });
+    assert_eq!(metric(&cluster.nodes[0], "access_denied_total{kind=\"PermissionDenied\"}"), 1);
 }
 
 #[test]

@@ -214,6 +214,10 @@ impl Caller {
                 "{}",
                 self.name
             );
+            if self.expects(Node).is_some() {
+                let snapshots = link(Hello { bulk: true, ..Hello::default() }).await;
+                assert_eq!(snapshots.err(), self.expects(Node), "{}", self.name);
+            }
             let (as_node, as_client) =
                 (link(Hello { node: 9, ..Hello::default() }).await, link(Hello::default()).await);
             assert_eq!(as_node.as_ref().err().copied(), self.expects(Node), "{}", self.name);
@@ -260,6 +264,11 @@ fn valid_credentials_allow_exactly_what_was_granted() {
             ),
             ("root", cluster.ca.login("root"), &[User, Read, Write, Admin]),
             ("a node", cluster.ca.login("node"), &[User, Read, Write, Admin, Node]),
+            (
+                "a node by its unit",
+                Login::Certificate(cluster.ca.issue_in_unit("distkv-node", "db-1", 3600)),
+                &[User, Read, Write, Admin, Node],
+            ),
         ];
         for (name, login, may) in callers {
             Caller { name, login, may, refusal: Kind::PermissionDenied }.check(&cluster).await;

@@ -124,3 +124,9 @@ pub fn get(client: &Client, key: &str) -> kvcore::types::Result<Option<String>> 
 pub fn delete(client: &Client, key: &str) -> kvcore::types::Result<bool> {
     client.delete(Bytes::from(key.to_owned()), CallOptions::default()).wait()
 }
+
+/// The value of a series, named without the prefix `distkv_`.
+pub fn metric(node: &Node, series: &str) -> u64 {
+    let (text, prefix) = (node.metrics().wait().unwrap(), format!("distkv_{series} "));
+    text.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()
+}

@@ -1,6 +1,6 @@
 //! A cluster with TLS, and a client that speaks the wire protocol with any credentials.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -19,8 +19,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
-use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
+use tokio_rustls::{TlsAcceptor, TlsConnector, client::TlsStream};
 use tonic::codegen::Service;
 use tonic::transport::{Channel, Uri};
 use tonic::{Request, Streaming};
@@ -44,7 +44,12 @@ impl Authority {
 
     /// A TLS directory. Users' certificates name the nodes' host too, which must not make them nodes.
     pub fn issue(&self, name: &str, valid_seconds: i64) -> PathBuf {
+        self.issue_in_unit("staff", name, valid_seconds)
+    }
+
+    pub fn issue_in_unit(&self, unit: &str, name: &str, valid_seconds: i64) -> PathBuf {
         let mut params = CertificateParams::new(["127.0.0.1".into()]).unwrap();
+        params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
         params.distinguished_name.push(DnType::CommonName, name);
         let until =
             std::time::UNIX_EPOCH.elapsed().unwrap().as_secs().saturating_add_signed(valid_seconds);
@@ -62,6 +67,13 @@ impl Authority {
         dir
     }
 
+    /// A bare TLS server that presents a certificate for this name.
+    pub fn server(&self, name: &str) -> TlsAcceptor {
+        #[expect(deprecated, reason = "ring is the only provider")]
+        let config = ServerConfig::builder().with_no_client_auth();
+        Arc::new(config.with_cert_resolver(identity(&self.issue(name, 3600)))).into()
+    }
+
     pub fn node_options(&self) -> NodeOptions {
         let mut options = NodeOptions::default();
         options.tls = TlsConfig::in_dir(self.issue("node", 3600));
@@ -72,6 +84,13 @@ impl Authority {
     pub fn login(&self, user: &str) -> Login {
         Login::Certificate(self.issue(user, 3600))
     }
+}
+
+/// The certificate and key of a TLS directory, not checked against each other.
+fn identity(dir: &Path) -> Arc<SingleCertAndKey> {
+    let chain = vec![CertificateDer::from_pem_file(dir.join("tls.crt")).unwrap()];
+    let key = PrivateKeyDer::from_pem_file(dir.join("tls.key")).unwrap();
+    Arc::new(CertifiedKey::new(chain, crypto::ring::sign::any_supported_type(&key).unwrap()).into())
 }
 
 #[derive(Clone)]
@@ -158,18 +177,7 @@ impl Secure {
             }
             Login::NoCertificate => (config.with_no_client_auth(), None),
             Login::Token(token) => (config.with_no_client_auth(), Some(token.clone())),
-            Login::Certificate(dir) => {
-                let chain = vec![CertificateDer::from_pem_file(dir.join("tls.crt")).unwrap()];
-                let key = crypto::ring::sign::any_supported_type(
-                    &PrivateKeyDer::from_pem_file(dir.join("tls.key")).unwrap(),
-                );
-                (
-                    config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(
-                        CertifiedKey::new(chain, key.unwrap()),
-                    ))),
-                    None,
-                )
-            }
+            Login::Certificate(dir) => (config.with_client_cert_resolver(identity(dir)), None),
         };
         Wire {
             channel: endpoint.connect_with_connector_lazy(Connector(Arc::new(config).into())),

@@ -4,6 +4,7 @@
 
 use std::net::IpAddr;
 
+use super::authorization::classify;
 use crate::node::admin::ring_status::parse;
 use crate::rpc::message::manage::Action;
 use crate::rpc::message::request::Body;
@@ -75,6 +76,25 @@ fn describe(request: &Body) -> String {
         }
         Body::Upgrade(_) => "FinalizeUpgrade".into(),
         _ => "unknown".into(),
+    }
+}
+
+/// A request's name in a denial. Administrative ones are told apart, without any of the caller's text.
+pub(super) fn operation(request: &Body) -> &'static str {
+    match request {
+        Body::Manage(manage) => match manage.action {
+            Some(Action::Leave(_)) => "leave",
+            Some(Action::Remove(_)) => "remove",
+            Some(Action::Transfer(_)) => "transfer",
+            Some(Action::Tune(_)) => "tune",
+            None => "admin",
+        },
+        Body::ChangeAccess(_) => "change_access",
+        Body::ListAccess(_) => "list_access",
+        Body::Upgrade(upgrade) if upgrade.finalize => "finalize_upgrade",
+        Body::Upgrade(_) => "upgrade_status",
+        Body::Plan(_) => "plan",
+        _ => classify(request).1,
     }
 }
 

@@ -120,7 +120,7 @@ impl Handlers {
     ) -> Result<Arc<Core>> {
         let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
         authorize(&core, &origin.principal, request)
-            .map_err(|error| self.refuse(origin.ip, classify(request).1, error))?;
+            .map_err(|error| self.refuse(origin.ip, audit::operation(request), error))?;
         Ok(core)
     }
 
@@ -243,8 +243,9 @@ impl Handler for Handlers {
             .then(|| {
                 AdminAction::begin(user_name(&core.state(), &origin.principal), origin.ip, &request)
             });
-        let mut answer =
-            self.dispatch(core, &mut timer, caller, request, timeout).unwrap_or_else(failed);
+        let mut answer = self
+            .dispatch(core, &mut timer, caller, request, timeout)
+            .unwrap_or_else(|error| failed(self.refuse(origin.ip, operation, error)));
         if let Some(action) = action {
             answer = answer.inspect(|result| action.finish(result.as_ref().err())).boxed();
         }
