@@ -62,6 +62,14 @@ groups:
           summary: "Leaders of {{ $labels.job }} keep changing"
           description: Check for slow disks and packet loss, or raise election_timeout.
 
+      - alert: DistkvOverloaded
+        expr: rate(distkv_requests_rejected_total[5m]) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests"
+          description: Lower the clients' concurrency, raise memory_limit, or check the disk.
+
       - alert: DistkvHighErrorRate
         expr: |
           sum by (job) (rate(distkv_request_errors_total{kind=~"Unavailable|Timeout|Overloaded|Internal"}[5m]))

@@ -63,6 +63,9 @@ pub trait Handler: Send + Sync + 'static {
         Ok(Origin { principal: principal?, ip })
     }
 
+    /// Notes that admission control rejected a request.
+    fn count_rejection(&self) {}
+
     /// Passes a request on to a node that the caller has no link to. Called in order, like [`handle`](Handler::handle).
     ///
     /// # Errors

@@ -11,6 +11,7 @@ mod errors;
 mod full;
 mod lifecycle;
 mod many;
+mod metrics;
 mod nodes;
 mod once;
 mod plain;

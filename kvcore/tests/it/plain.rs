@@ -413,6 +413,8 @@ fn a_node_has_so_many_scans_open_and_no_more() {
         assert_eq!(refused.code(), Code::ResourceExhausted);
         let (reason, metadata) = info(&refused);
         assert_eq!((reason.as_str(), metadata["retryable"].as_str()), ("OVERLOADED", "true"));
+        let metrics = cluster.node(0).metrics().await.unwrap();
+        assert!(metrics.contains("\ndistkv_requests_rejected_total 1\n"), "{metrics}");
         other.one("Get", json!({"key": KEY})).await.unwrap();
         drop(open);
         let deadline = tokio::time::Instant::now() + crate::cluster::PATIENCE;
@@ -451,6 +453,8 @@ fn answers_take_room_as_requests_do() {
             (refused.code(), info(&refused).0),
             (Code::ResourceExhausted, "OVERLOADED".into())
         );
+        let metrics = node.metrics().await.unwrap();
+        assert!(metrics.contains("\ndistkv_requests_rejected_total 1\n"), "{metrics}");
         client.call("Scan", json!({})).await.unwrap();
     });
     node.close().unwrap();

@@ -10,7 +10,7 @@ mod state;
 
 use std::sync::Arc;
 
-use prometheus::{IntCounterVec, Opts, Registry, TextEncoder};
+use prometheus::{IntCounter, IntCounterVec, Opts, Registry, TextEncoder};
 
 pub(crate) use self::requests::{InFlight, Requests};
 use super::context::Core;
@@ -21,6 +21,7 @@ use crate::types::{Error, Kind, Result};
 pub(crate) struct Metrics {
     registry: Registry,
     denials: IntCounterVec,
+    pub(crate) rejections: IntCounter,
     pub(crate) requests: Arc<Requests>,
 }
 
@@ -39,7 +40,17 @@ impl Metrics {
                 denials.get_metric_with_label_values(&[kind.name()])?;
             }
             registry.register(Box::new(denials.clone()))?;
-            Ok(Metrics { requests: Arc::new(Requests::new(&registry)?), registry, denials })
+            let rejections = IntCounter::new(
+                "distkv_requests_rejected_total",
+                "Requests rejected by admission control, and gRPC calls that ended with RESOURCE_EXHAUSTED.",
+            )?;
+            registry.register(Box::new(rejections.clone()))?;
+            Ok(Metrics {
+                requests: Arc::new(Requests::new(&registry)?),
+                registry,
+                denials,
+                rejections,
+            })
         };
         build().map_err(failed)
     }

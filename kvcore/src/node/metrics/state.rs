@@ -56,7 +56,8 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("leader_changes_total", Some(core.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
         ("moves", count(status.moves), "Replica moves in progress in the cluster."),
         ("snapshot_received_bytes_total", Some(status.snapshot_bytes_received), "Bytes of snapshots received."),
-        ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas."),
+        ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas; on disk, of what has been flushed."),
+        ("wal_bytes", core.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),
         ("disk_free_bytes", own.room, "Free space for the data directory, without the reserve."),
         ("disk_full", Some(status.full.into()), "Whether the node refuses writes for lack of disk space."),
         ("memory_limit_bytes", Some(core.config.storage.memory_limit), "The memory_limit setting."),
@@ -84,10 +85,7 @@ fn under_replicated(core: &Core) -> usize {
 }
 
 fn lag(core: &Core) -> u64 {
-    let worst = |group: &Group| {
-        group.voters().voters.into_iter().filter_map(|voter| group.lag_of(voter)).max()
-    };
-    core.groups_that(Group::leads).iter().filter_map(worst).max().unwrap_or(0)
+    core.groups_that(Group::leads).iter().map(Group::largest_lag).max().unwrap_or(0)
 }
 
 fn resident_memory() -> Option<u64> {

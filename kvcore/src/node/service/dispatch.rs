@@ -272,6 +272,10 @@ impl Handler for Handlers {
         known.map_err(|error| self.refuse(ip, "connect", error))
     }
 
+    fn count_rejection(&self) {
+        self.metrics.rejections.inc();
+    }
+
     fn relay(
         &self,
         caller: &Caller,

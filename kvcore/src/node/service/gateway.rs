@@ -80,6 +80,7 @@ impl Front {
     fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
         let query = query(request, call.left())?;
         let place = Arc::clone(&self.scans).try_acquire_owned().map_err(|_| {
+            self.handler.count_rejection();
             Error::new(Kind::Overloaded, "too many scans are open; close some or retry later")
                 .with("limit", SCANS)
         })?;

@@ -258,6 +258,14 @@ impl Storage {
         }
     }
 
+    /// Disk space taken by the log; `None` in memory.
+    pub(super) fn wal_bytes(&self) -> Option<u64> {
+        match &*self.logs.read() {
+            Logs::Disk(wal) => Some(wal.usage()).map(|usage| usage.bytes + usage.spare_bytes),
+            Logs::Memory { .. } => None,
+        }
+    }
+
     /// Whether the log has no room for its next segment.
     pub(super) fn log_is_full(&self) -> bool {
         matches!(&*self.logs.read(), Logs::Disk(wal) if wal.is_full())

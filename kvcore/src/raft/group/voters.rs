@@ -62,6 +62,15 @@ impl Group {
         Some(metrics.last_log_index?.saturating_sub(matched.index))
     }
 
+    /// The most entries that any voter lacks. One that has not answered this leader is taken to have only what all
+    /// members were last known to have.
+    pub(crate) fn largest_lag(&self) -> u64 {
+        let last = self.metrics.borrow_watched().last_log_index.unwrap_or(0);
+        let unconfirmed = last.saturating_sub(self.progress.common());
+        let followers = self.voters().voters.into_iter().filter(|id| *id != self.tag.replica);
+        followers.map(|id| self.lag_of(id).unwrap_or(unconfirmed)).max().unwrap_or(0)
+    }
+
     /// Lets a replica listen, so that it can catch up.
     ///
     /// # Errors

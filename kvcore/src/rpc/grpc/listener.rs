@@ -19,6 +19,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
 
@@ -145,12 +146,15 @@ impl Acceptor {
             let (mut gate, mut request) = (self.gate.clone(), request.map(Body::new));
             request.extensions_mut().insert(bell.clone());
             let authenticated = self.authenticate(&remote, peer.ip(), &checks, &mut request);
+            let handler = self.handler.clone();
             async move {
                 if let Err(error) = authenticated {
                     return Ok(status(&error).into_http());
                 }
                 poll_fn(|context| gate.poll_ready(context)).await?;
-                gate.call(request).await
+                gate.call(request)
+                    .await
+                    .inspect(|response| count_rejection(handler.as_deref(), response))
             }
         });
         let mut served = pin!(http.serve_connection(TokioIo::new(stream), service));
@@ -192,5 +196,12 @@ impl Acceptor {
             request.extensions_mut().insert(origin?);
         }
         Ok(())
+    }
+}
+
+fn count_rejection(handler: Option<&dyn Handler>, response: &http::Response<Body>) {
+    let code = response.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+    if let (Some(Code::ResourceExhausted), Some(handler)) = (code, handler) {
+        handler.count_rejection();
     }
 }

@@ -129,6 +129,9 @@ impl Serving {
     pub(crate) fn take(&mut self, call: u64, request: Request) {
         while self.tasks.try_join_next().is_some() {}
         if let Err(refusal) = self.start(call, request) {
+            if let (Kind::Overloaded, Some(handler)) = (refusal.kind(), &self.handler) {
+                handler.count_rejection();
+            }
             self.link.refuse(call, &refusal, None);
         }
     }

@@ -44,6 +44,7 @@ impl Entropy for ByHand {
 struct Script {
     arrived: SyncMutex<Vec<String>>,
     changed: Notify,
+    rejections: SyncMutex<usize>,
     /// What "wait" waits for.
     gate: SyncMutex<Option<Arc<Semaphore>>>,
 }
@@ -70,6 +71,10 @@ impl Script {
 }
 
 impl Handler for Script {
+    fn count_rejection(&self) {
+        *self.rejections.lock() += 1;
+    }
+
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, _: Duration) -> Answer {
         let gate = self.gate.lock().clone();
         let (note, command) = match request {

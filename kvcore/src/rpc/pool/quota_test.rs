@@ -51,6 +51,7 @@ async fn requests_being_handled_are_bounded_and_replicas_have_room_of_their_own(
     let waiting: Vec<_> = (0..4096).map(|_| wait()).collect();
     let too_many = wait();
     assert_eq!(too_many.await.unwrap_err().kind(), Kind::Overloaded);
+    assert_eq!(*script.rejections.lock(), 1);
     // What replicas say is let in all the same.
     peer.call(Append::default().into(), SOON).await.unwrap();
     gate.add_permits(4096);
