@@ -202,6 +202,9 @@ def test_the_final_error_follows_the_log_format() -> None:
     record = json.loads(refused(line, DISTKV_LOG_FORMAT="json", DISTKV_LOG="off"))
     assert record["level"] == "ERROR"
     assert "a\nb" in record["message"]
+    assert "nope.toml" in json.loads(refused("serve --log-format json --config nope.toml"))["message"]
+    record = json.loads(refused("serve", DISTKV_LOG_FORMAT="json", DISTKV_PARTITIONS="x"))
+    assert "DISTKV_PARTITIONS" in record["message"]
 
 
 def test_a_blocked_stderr_does_not_block_the_node() -> None:

@@ -78,6 +78,12 @@ impl Settings {
         Ok(settings)
     }
 
+    /// Reads only the log format from the environment, if it is valid.
+    pub fn log_format_of(get: impl Fn(&str) -> Option<OsString>) -> Settings {
+        Settings::from_environment(|name| get(name).filter(|_| name == LOG_FORMAT))
+            .unwrap_or_default()
+    }
+
     fn insert_variable(&mut self, name: &str, value: OsString) -> std::result::Result<(), String> {
         let text = value.to_str().ok_or("the value must be UTF-8");
         match name {

@@ -48,12 +48,19 @@ impl Serve {
     /// Those of the settings, of [`Node::start`] and of [`Node::departed`]; what went wrong while closing.
     pub fn run(self) -> Result<ExitCode> {
         let path = self.config.or_else(|| environment::get("config").map(PathBuf::from));
-        let file = path.as_deref().map(Settings::read).transpose()?.unwrap_or_default();
-        let settings = self.settings.over(Settings::from_environment(environment::get)?).over(file);
+        let read = || -> Result<Settings> {
+            let file = path.as_deref().map(Settings::read).transpose()?.unwrap_or_default();
+            Ok(Settings::from_environment(environment::get)?.over(file))
+        };
+        // An error in the settings is logged in the requested format too.
+        let lower = read();
+        let fallback = || Settings::log_format_of(environment::get);
+        let settings = self.settings.over(lower.as_ref().map_or_else(|_| fallback(), Clone::clone));
         logging::begin_queued(
             "warn,kvcore=info,distkv=info,openraft=error",
             settings.log_format(),
         )?;
+        lower?;
         let config = settings.node_config()?;
 
         raise_descriptor_limit();
