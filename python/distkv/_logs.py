@@ -1,17 +1,27 @@
-"""Passes the core's log records to `logging` on a daemon thread, so that no node waits for a handler."""
+"""Passes the core's log records to `logging` in the background, so that no node waits for a handler.
 
+One thread polls the core's queue while a node or client is open. It is not a `threading.Thread`, because programs join
+or count those. `logging` would register it as one, so each batch of records is delivered by a short-lived thread.
+"""
+
+import _thread
 import contextlib
 import logging
+import sys
 import threading
+import time
 import traceback
+from collections.abc import Callable
 
 from . import _native
 
 _POLL_SECONDS = 0.1
-_EXIT_SECONDS = 2.0
+_FLUSH_SECONDS = 2.0
 
 # The only records that reach stderr in a program without log handlers.
 _SECURITY_WARNINGS = ("listening beyond loopback without TLS", "allow_plaintext gives full access")
+
+_Record = tuple[logging.Logger, int, str]
 
 
 def _debug_enabled() -> bool:
@@ -20,55 +30,102 @@ def _debug_enabled() -> bool:
     return any(isinstance(logger, logging.Logger) and logger.isEnabledFor(logging.DEBUG) for logger in (top, *children))
 
 
-class _Forwarder(threading.Thread):
+def _is_wanted(logger: logging.Logger, level: int, message: str) -> bool:
+    return logger.isEnabledFor(level) and (logger.hasHandlers() or message.startswith(_SECURITY_WARNINGS))
+
+
+class _Forwarder:
     def __init__(self) -> None:
-        super().__init__(name="distkv-logs", daemon=True)
-        self._exiting = threading.Event()
+        self._wake = threading.Event()
+        self._ended = threading.Event()
         self._abandoned = False
         self._logger: logging.Logger | None = None
+        self.overdue = False
 
     def run(self) -> None:
-        exiting = False
-        while not exiting:
-            exiting = self._exiting.wait(_POLL_SECONDS)
-            for name, level, message in _native.take_logs(_debug_enabled()):
-                if self._abandoned:
-                    return
-                self._deliver(name, level, message)
+        while (taken := _native.take_logs(_debug_enabled())) is not None:
+            records = [(logging.getLogger(name), level, message) for name, level, message in taken]
+            if wanted := [record for record in records if _is_wanted(*record)]:
+                self._deliver_on_a_thread(wanted)
+            if not taken:
+                self._wake.wait(_POLL_SECONDS)
+                self._wake.clear()
+        self._ended.set()
 
-    def _deliver(self, name: str, level: int, message: str) -> None:
+    def _deliver_on_a_thread(self, records: list[_Record]) -> None:
+        delivered = threading.Event()
         try:
-            logger = self._logger = logging.getLogger(name)
-            if logger.hasHandlers() or message.startswith(_SECURITY_WARNINGS):
-                logger.log(level, message)
-        except BaseException:  # even a handler's SystemExit must not end this thread
-            if logging.raiseExceptions and not self._abandoned:
-                with contextlib.suppress(Exception):
-                    traceback.print_exc()
+            threading.Thread(target=self._deliver, args=(records, delivered), name="distkv-logs", daemon=True).start()
+        except RuntimeError:  # no thread can start during interpreter shutdown
+            self._deliver(records, delivered)
+        delivered.wait()
 
-    def finish(self) -> None:
-        self._exiting.set()
-        self.join(_EXIT_SECONDS)
-        if not self.is_alive():
-            return
+    def _deliver(self, records: list[_Record], delivered: threading.Event) -> None:
+        for self._logger, level, message in records:
+            if self._abandoned:
+                return
+            try:
+                self._logger.log(level, message)
+            except BaseException:  # even a handler's SystemExit must not end the delivery
+                if logging.raiseExceptions and not self._abandoned:
+                    with contextlib.suppress(Exception):
+                        traceback.print_exc()
+        delivered.set()
+
+    def flush(self, still_needed: Callable[[], bool]) -> bool:
+        """Waits, with a deadline, for the thread to deliver the queued records and end. Returns whether it has."""
+        deadline = time.monotonic() + _FLUSH_SECONDS
+        while still_needed():
+            self._wake.set()
+            if self._ended.wait(0.01):
+                return True
+            if time.monotonic() > deadline:
+                self.overdue = True
+                break
+        return False
+
+    def abandon(self) -> None:
+        """Keeps `logging.shutdown` from waiting forever for a blocked handler."""
         self._abandoned = True
-        # `logging.shutdown` runs later and would wait forever for the lock of the blocked handler.
         logger = self._logger
         while logger is not None:
             for handler in logger.handlers:
-                handler.createLock()
+                _detach_if_blocked(handler)
             logger = logger.parent
 
 
+def _detach_if_blocked(handler: logging.Handler) -> None:
+    if handler.lock is None:
+        return
+    if handler.lock.acquire(timeout=0.1):
+        handler.lock.release()
+        return
+    handler.createLock()
+    # The interpreter flushes the standard streams itself, and aborts if another thread is still writing to one.
+    if getattr(handler, "stream", handler) not in (sys.stdout, sys.stderr):
+        vars(handler).update(flush=lambda: None, close=lambda: None)
+
+
+_forwarder: _Forwarder | None = None
+
+
 def start() -> None:
-    """Starts the thread. The extension module calls this once per process."""
-    # No thread can start during interpreter shutdown; the store then works without logs.
-    with contextlib.suppress(RuntimeError):
-        _Forwarder().start()
+    """Starts polling. The extension module calls this when nothing polls and a node or client is being opened."""
+    global _forwarder
+    _forwarder = _Forwarder()
+    try:
+        _thread.start_new_thread(_forwarder.run, ())
+    except RuntimeError:  # during interpreter shutdown the store works without logs
+        _forwarder = None
+
+
+def flush() -> None:
+    """Delivers the remaining records. The extension module calls this after the last node or client was closed."""
+    if _forwarder is not None and not _forwarder.overdue:
+        _forwarder.flush(_native.logs_draining)
 
 
 def finish() -> None:
-    """Delivers the remaining records at exit, with a deadline."""
-    for thread in threading.enumerate():
-        if isinstance(thread, _Forwarder) and thread.is_alive():
-            thread.finish()
+    """Delivers the remaining records at exit."""
+    if _forwarder is not None and _native.end_logs() and not _forwarder.flush(lambda: True):
+        _forwarder.abandon()

@@ -7,11 +7,15 @@ use parking_lot::Mutex;
 use pyo3::prelude::*;
 
 use crate::errors::{exception, guard, raise};
+use crate::logs::{self, Source};
 
 /// What a handle holds while it is open.
 pub trait Resource: Clone + Send + Sync + 'static {
     /// What messages call it.
     const NAME: &'static str;
+
+    /// Whether log records are forwarded for as long as it is open.
+    const LOGS: bool = true;
 
     /// Closes it; may block.
     fn close(&self) -> Result<()>;
@@ -26,6 +30,7 @@ pub struct Handle<R: Resource> {
     /// What somebody is closing.
     closing: Mutex<Option<R>>,
     process: Process,
+    source: Mutex<Option<Source>>,
 }
 
 impl<R: Resource> Handle<R> {
@@ -35,6 +40,7 @@ impl<R: Resource> Handle<R> {
             open: Mutex::new(Some(resource)),
             closing: Mutex::new(None),
             process: Process::current(),
+            source: Mutex::new(R::LOGS.then(Source::new)),
         });
         let weak: Weak<dyn Close> = Arc::downgrade(&(handle.clone() as Arc<dyn Close>));
         let mut open = OPEN.lock();
@@ -100,7 +106,9 @@ impl<R: Resource> Handle<R> {
         let closed = py.detach(move || resource.close());
         let closing = self.closing.lock().take();
         py.detach(move || drop(closing));
-        raise(py, closed)
+        let was_source = self.source.lock().take().is_some();
+        raise(py, closed)?;
+        if was_source { logs::flush(py) } else { Ok(()) }
     }
 
     /// Takes the resource out, if it is this process's.

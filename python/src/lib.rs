@@ -56,6 +56,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;
     module.add_function(wrap_pyfunction!(handle::close_all, module)?)?;
     module.add_function(wrap_pyfunction!(logs::take_logs, module)?)?;
+    module.add_function(wrap_pyfunction!(logs::logs_draining, module)?)?;
+    module.add_function(wrap_pyfunction!(logs::end_logs, module)?)?;
     module.add_function(wrap_pyfunction!(program::run, module)?)?;
     module.add_function(wrap_pyfunction!(_panic, module)?)
 }

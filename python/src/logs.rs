@@ -2,48 +2,111 @@
 //!
 //! Nothing here waits for a record: under gevent the caller is a greenlet, and waiting would stop the whole program.
 
-use kvcore::api::{LogLevel, Logs, Process};
+use std::sync::Arc;
+
+use kvcore::api::{LogLevel, LogRecord, Logs, Process};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 
 use crate::errors::guard;
 
 /// Locked only with the GIL held and never across Python code, so it is free at a fork.
-static SUBSCRIPTION: Mutex<Option<(Process, Logs)>> = Mutex::new(None);
+static SUBSCRIPTION: Mutex<Option<Subscription>> = Mutex::new(None);
 
-/// Starts forwarding, once per process. Not done at import, because `python -m distkv` has its own subscriber.
+struct Subscription {
+    process: Process,
+    logs: Logs,
+    /// Each [`Source`] holds a clone.
+    sources: Arc<()>,
+    /// Whether a Python thread polls for records.
+    polled: bool,
+}
+
+impl Subscription {
+    fn has_sources(&self) -> bool {
+        Arc::strong_count(&self.sources) > 1
+    }
+}
+
+/// Held for a node or client, from the start of its opening until it is closed. Polling ends after the last one.
+pub struct Source {
+    _counted: Option<Arc<()>>,
+}
+
+impl Source {
+    pub fn new() -> Source {
+        Source { _counted: current(|subscription| subscription.sources.clone()) }
+    }
+}
+
+/// Uses the subscription, unless there is none or it was inherited through a fork.
+fn current<T>(with: impl FnOnce(&mut Subscription) -> T) -> Option<T> {
+    SUBSCRIPTION.lock().as_mut().filter(|subscription| subscription.process.is_current()).map(with)
+}
+
+/// Starts forwarding, unless it runs. Not done at import, because `python -m distkv` has its own subscriber.
 ///
 /// # Errors
 /// `KeyboardInterrupt`, or whatever else a signal handler raises.
-pub fn start(py: Python<'_>) -> PyResult<()> {
+pub fn start(py: Python<'_>) -> PyResult<Source> {
+    // Subscribing fails only if the CLI ran in this process; its subscriber then gets the records.
+    if current(|_| ()).is_none()
+        && let Ok(logs) = Logs::subscribe(LogLevel::Debug)
     {
-        let mut subscription = SUBSCRIPTION.lock();
-        if subscription.as_ref().is_some_and(|(process, _)| process.is_current()) {
-            return Ok(());
-        }
-        // This fails only if the CLI ran in this process; its subscriber then gets the records.
-        let Ok(logs) = Logs::subscribe(LogLevel::Debug) else { return Ok(()) };
+        let process = Process::current();
+        let subscription = Subscription { process, logs, sources: Arc::default(), polled: false };
         // A queue inherited through a fork may be half written, so it is not dropped.
-        std::mem::forget(subscription.replace((Process::current(), logs)));
+        std::mem::forget(SUBSCRIPTION.lock().replace(subscription));
     }
-    py.import("distkv._logs")?.call_method0("start")?;
+    let source = Source::new();
+    if current(|subscription| std::mem::replace(&mut subscription.polled, true)) == Some(false) {
+        py.import("distkv._logs")?.call_method0("start")?;
+    }
+    Ok(source)
+}
+
+/// After the last source is gone, waits for a limited time until the queued records are delivered.
+///
+/// # Errors
+/// As [`start`].
+pub fn flush(py: Python<'_>) -> PyResult<()> {
+    if logs_draining() {
+        py.import("distkv._logs")?.call_method0("flush")?;
+    }
     Ok(())
 }
 
-/// Takes the queued records as `(logger, level, message)`, and sets whether debug records are captured from now on.
+/// Whether the polling thread still runs although no node or client is open.
 #[pyfunction]
-pub fn take_logs(py: Python<'_>, debug: bool) -> PyResult<Vec<(String, u8, String)>> {
+pub fn logs_draining() -> bool {
+    current(|subscription| subscription.polled && !subscription.has_sources()) == Some(true)
+}
+
+/// Lets the polling thread end whatever is still open. Returns whether it runs.
+#[pyfunction]
+pub fn end_logs() -> bool {
+    let polled = current(|subscription| {
+        subscription.sources = Arc::default();
+        subscription.polled
+    });
+    polled == Some(true)
+}
+
+/// Takes the queued records as `(logger, level, message)`, and sets whether debug records are captured from now on.
+/// `None` tells the polling thread to end.
+#[pyfunction]
+pub fn take_logs(py: Python<'_>, debug: bool) -> PyResult<Option<Vec<(String, u8, String)>>> {
     guard(py, || {
-        let level = if debug { LogLevel::Debug } else { LogLevel::Info };
-        Logs::set_level(level);
-        let queued = match SUBSCRIPTION.lock().as_ref() {
-            Some((process, logs)) if process.is_current() => logs.take_queued(),
-            _ => Vec::new(),
-        };
-        Ok(queued
-            .into_iter()
-            .map(|record| (record.logger, python_level(record.level), record.message))
-            .collect())
+        Logs::set_level(if debug { LogLevel::Debug } else { LogLevel::Info });
+        let queued = current(|subscription| {
+            let has_sources = subscription.has_sources();
+            let queued = subscription.logs.take_queued();
+            subscription.polled = has_sources || !queued.is_empty();
+            subscription.polled.then_some(queued)
+        });
+        let fields =
+            |record: LogRecord| (record.logger, python_level(record.level), record.message);
+        Ok(queued.flatten().map(|queued| queued.into_iter().map(fields).collect()))
     })
 }
 

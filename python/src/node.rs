@@ -76,7 +76,7 @@ impl Node {
     ) -> PyResult<Node> {
         guard(py, || {
             let config = node_config(py, data_dir, settings)?;
-            logs::start(py)?;
+            let _source = logs::start(py)?;
             Ok(Node::new(wait(py, || api::Node::start_with(config))?))
         })
     }

@@ -35,7 +35,7 @@ pub fn connect(
 ) -> PyResult<Client> {
     guard(py, || {
         let settings = client_settings(py, timeout, settings)?;
-        logs::start(py)?;
+        let _source = logs::start(py)?;
         let client = wait(py, || settings.connect(endpoints))?;
         Ok(Client::new(Connection::remote(client)))
     })
@@ -59,7 +59,7 @@ pub fn open(
 ) -> PyResult<Client> {
     guard(py, || {
         let config = store_config(py, path, settings)?;
-        logs::start(py)?;
+        let _source = logs::start(py)?;
         let node = wait(py, || api::Node::start_with(config))?;
         own(py, node)
     })
@@ -94,9 +94,10 @@ impl Awaited {
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let settings = client_settings(py, timeout, settings)?;
-            logs::start(py)?;
+            let source = logs::start(py)?;
             let start = || settings.connect(endpoints);
-            self.0.begin(py, start, |py, client| {
+            self.0.begin(py, start, move |py, client| {
+                let _source = source;
                 Client::new(Connection::remote(client)).into_py_any(py)
             })
         })
@@ -111,9 +112,12 @@ impl Awaited {
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let config = store_config(py, path, settings)?;
-            logs::start(py)?;
+            let source = logs::start(py)?;
             let start = || api::Node::start_with(config);
-            self.0.begin(py, start, |py, node| own(py, node)?.into_py_any(py))
+            self.0.begin(py, start, move |py, node| {
+                let _source = source;
+                own(py, node)?.into_py_any(py)
+            })
         })
     }
 
@@ -126,11 +130,14 @@ impl Awaited {
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let config = node_config(py, data_dir, settings)?;
-            logs::start(py)?;
+            let source = logs::start(py)?;
             self.0.begin(
                 py,
                 || api::Node::start_with(config),
-                |py, node| Node::new(node).into_py_any(py),
+                move |py, node| {
+                    let _source = source;
+                    Node::new(node).into_py_any(py)
+                },
             )
         })
     }

@@ -16,6 +16,7 @@ use crate::wait::follow;
 
 impl Resource for api::Scan {
     const NAME: &'static str = "scan";
+    const LOGS: bool = false;
 
     fn close(&self) -> Result<()> {
         Ok(())

@@ -104,3 +104,47 @@ def test_a_forked_child_logs_only_its_own_records(run: Run) -> None:
     """
     output = succeeded(run(SETUP + program))
     assert output.count("grace") == output.count("hedy") > 0
+
+
+def test_no_thread_is_visible_while_idle_and_none_outlives_the_last_close(run: Run) -> None:
+    program = """
+        import os, threading, time, distkv
+        for _ in range(2):
+            with distkv.Node(partitions=1) as node:
+                for thread in threading.enumerate():
+                    if thread is not threading.current_thread():
+                        thread.join()
+            while len(os.listdir("/proc/self/task")) > 1:
+                time.sleep(0.01)
+        print("end")
+    """
+    assert succeeded(run(program)) == "end"
+
+
+def test_the_last_close_delivers_the_records_of_a_worker(run: Run) -> None:
+    program = """
+        warnings.simplefilter("ignore")  # about forking a process with threads
+        if child := os.fork():
+            assert os.waitpid(child, 0)[1] == 0
+        else:
+            for name in ("grace", "hedy"):
+                with distkv.Node(partitions=1) as node, node.client() as own:
+                    own.add_user(name)
+            os._exit(0)  # as multiprocessing does
+    """
+    output = succeeded(run(SETUP + program))
+    assert "grace" in output
+    assert "hedy" in output
+
+
+def test_a_handler_on_a_full_pipe_does_not_block_exit(run: Run) -> None:
+    program = """
+        import fcntl
+        unread, pipe = os.pipe()
+        fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, 4096)
+        logging.getLogger("distkv.audit").handlers = [logging.StreamHandler(open(pipe, "w"))]
+        for _ in range(200):
+            db.add_user("grace")
+        print("end")
+    """
+    assert succeeded(run(SETUP + program)) == "end"
