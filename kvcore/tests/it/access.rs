@@ -7,7 +7,7 @@ use kvcore::rpc::message::{
 };
 use tonic::Code;
 
-use crate::cluster::{PATIENCE, get, metric};
+use crate::cluster::{Cluster, PATIENCE, get, metric};
 use crate::secure::{Authority, Login, Secure, block_on, long};
 
 #[test]
@@ -253,10 +253,9 @@ fn a_node_that_required_tls_serves_plaintext_only_when_told_to() {
 
 #[test]
 fn a_failed_first_start_with_tls_does_not_require_it_later() {
-    let (ca, plain) = (Authority::new(), Node::start(Default::default()).wait().unwrap());
+    let (ca, plain) = (Authority::new(), Cluster::start(1, 1, true));
     let mut options = ca.node_options();
-    (options.data_dir, options.join) = (Some(ca.dir.path().join("data")), vec![plain.address()]);
-    options.founding.partitions = None;
+    (options.data_dir, options.join) = (Some(ca.dir.path().join("data")), vec![plain.endpoints()]);
     assert!(Node::start_with(options.clone()).wait().is_err());
     options.tls = TlsConfig::default();
     Node::start_with(options).wait().unwrap().close().unwrap();
