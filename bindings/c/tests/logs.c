@@ -70,6 +70,26 @@ static void child(void)
     _exit(EXIT_FAILURE);
 }
 
+static void warns_on_stderr_without_a_callback(void)
+{
+    distkv_options *options = distkv_options_new();
+    distkv_node *node = NULL;
+    char line[256] = "";
+    FILE *captured = tmpfile();
+    int saved = dup(STDERR_FILENO);
+
+    OK(distkv_options_set(options, "listen", "0.0.0.0:0"));
+    OK(distkv_options_set(options, "advertise", "127.0.0.1:1"));
+    CHECK(captured != NULL && dup2(fileno(captured), STDERR_FILENO) >= 0);
+    distkv_error *opened = distkv_node_open(options, &node);
+    CHECK(dup2(saved, STDERR_FILENO) >= 0 && close(saved) == 0);
+    OK(opened);
+    distkv_node_free(node);
+    distkv_options_free(options);
+    CHECK(fseek(captured, 0, SEEK_SET) == 0 && fgets(line, sizeof line, captured) != NULL);
+    CHECK(strstr(line, "beyond loopback without TLS") != NULL && fclose(captured) == 0);
+}
+
 int main(void)
 {
     static struct handler first, clearing = {.action = CLEAR}, blocked = {.action = BLOCK};
@@ -77,6 +97,7 @@ int main(void)
     distkv_client *client = NULL;
 
     alarm(240);
+    warns_on_stderr_without_a_callback();
     CHECK(sem_init(&called, 0, 0) == 0);
     CHECK(atexit(clear) == 0); /* It must not wait for the blocked callback. */
     EXPECT(DISTKV_INVALID_ARGUMENT, "level=`0`",

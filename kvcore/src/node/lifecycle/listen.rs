@@ -1,5 +1,6 @@
 //! Opens a node's ports and loads its certificates. Until the node has started, only probes are answered.
 
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use tokio::net::TcpListener;
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::gateway::Front;
 use crate::node::storage::identity::Identity;
+use crate::raft::blocking;
 use crate::rpc::{self, Certificates, Pool, Security};
 use crate::types::config::{NodeOptions, listen_address};
 use crate::types::{Error, Kind, Result, Seam};
@@ -39,15 +41,13 @@ pub(super) async fn listen(
         same_user_only: config.same_user_only,
         ..Security::default()
     };
-    if security.tls.is_some() && config.allow_plaintext {
-        tracing::warn!(
-            "allow_plaintext gives full access without authentication; remove it once all nodes and clients use TLS"
-        );
-    } else if security.tls.is_none()
-        && !config.same_user_only
-        && !bound.ip().to_canonical().is_loopback()
-    {
-        tracing::warn!(listen = %bound, "listening beyond loopback without TLS: anyone who can reach this port has full access; set tls_dir (--tls-dir)");
+    if let Some(warning) = exposure(config, bound) {
+        tracing::warn!(listen = %bound, "{warning}");
+        // A program that has not asked for logs must hear of this too.
+        if !tracing::dispatcher::has_been_set() {
+            let line = format!("distkv: {warning} listen={bound}\n");
+            drop(blocking(move || Ok(io::stderr().write_all(line.as_bytes())?)).await);
+        }
     }
     let handlers = Arc::new(Handlers::new(config.limits.inflight_bytes)?);
     let who = rpc::Identity {
@@ -70,6 +70,16 @@ pub(super) async fn listen(
         return Err(error);
     }
     Ok(Listening { bound, http, address, pool, handlers })
+}
+
+/// A warning if the node gives full access to callers that it cannot identify.
+fn exposure(config: &NodeOptions, bound: SocketAddr) -> Option<&'static str> {
+    if config.tls.is_enabled() {
+        let warning = "allow_plaintext gives full access without authentication; remove it once all nodes and clients use TLS";
+        return config.allow_plaintext.then_some(warning);
+    }
+    let warning = "listening beyond loopback without TLS: anyone who can reach this port has full access; set tls_dir (--tls-dir)";
+    (!config.same_user_only && !bound.ip().to_canonical().is_loopback()).then_some(warning)
 }
 
 async fn bind(option: &str, address: &str) -> Result<(TcpListener, SocketAddr)> {
