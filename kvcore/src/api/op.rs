@@ -286,7 +286,7 @@ fn take<T>(state: &mut State<T>) -> Option<Result<T>> {
     match std::mem::replace(state, State::Taken) {
         State::Ready(result) => Some(result),
         State::Taken => {
-            Some(Err(Error::new(Kind::InvalidArgument, "the result was already taken")))
+            Some(Err(Error::new(Kind::InvalidArgument, "the result was taken before")))
         }
         pending @ State::Pending { .. } => {
             *state = pending;
