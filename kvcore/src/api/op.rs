@@ -285,9 +285,7 @@ impl<T> Future for Op<T> {
 fn take<T>(state: &mut State<T>) -> Option<Result<T>> {
     match std::mem::replace(state, State::Taken) {
         State::Ready(result) => Some(result),
-        State::Taken => {
-            Some(Err(Error::new(Kind::InvalidArgument, "the result was taken before")))
-        }
+        State::Taken => Some(Err(Error::new(Kind::InvalidArgument, "the result was taken before"))),
         pending @ State::Pending { .. } => {
             *state = pending;
             None
