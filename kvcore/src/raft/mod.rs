@@ -55,6 +55,7 @@ pub use types::Reply;
 // Paths of the released version.
 #[doc(hidden)]
 pub use snapshot::staging;
+#[cfg(feature = "rocksdb")]
 pub(crate) use storage::verify;
 #[doc(hidden)]
 pub use storage::{log_store, state_machine, verify as audit};
