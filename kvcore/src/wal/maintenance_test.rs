@@ -216,6 +216,7 @@ fn what_is_alive_stays_however_much_it_is() {
     let wal = open(&disk, small());
     let log = wal.log(tag(1)).unwrap();
     let last = fill(&wal, &log, 30);
+    until_calm(&disk, &wal);
     assert!(wal.usage().bytes > small().garbage_bytes);
     let usage = wal.usage();
     assert!(usage.live_bytes > last * 700 && usage.live_bytes <= usage.bytes, "{usage:?}");
