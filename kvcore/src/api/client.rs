@@ -386,6 +386,11 @@ impl Client {
         }
     }
 
+    /// The underlying client, unless this one is closed or was inherited by a fork.
+    pub(super) fn opened(&self) -> Result<&client::Client> {
+        self.check_open().map(|()| &self.0.client)
+    }
+
     fn check_open(&self) -> Result<()> {
         fork::check(self.0.generation)?;
         if *self.0.closed.borrow() {

@@ -10,7 +10,7 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! Files: `node` and `client` are the handles; `administration`, `scan` and `update` add operations;
+//! Files: `node` and `client` are the handles; `administration`, `scan`, `transaction` and `update` add operations;
 //! `op` and `callbacks` deliver results; `options`, `settings` and `settings_table` define options;
 //! `runtime`, `system` and `fork` deal with threads and the host process.
 
@@ -29,6 +29,7 @@ mod scan;
 mod settings;
 mod settings_table;
 mod system;
+mod transaction;
 mod update;
 
 pub use client::{Changed, Client, Entry};
@@ -39,6 +40,7 @@ pub use op::{Op, may_wait};
 pub use options::{CallOptions, ClientOptions, Prefer, ScanOptions};
 pub use scan::{Pair, Scan};
 pub use settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
+pub use transaction::Transaction;
 pub use update::{Step, Update};
 
 #[cfg(feature = "rocksdb")]
@@ -56,6 +58,7 @@ pub use crate::types::config::{
     Tuning,
 };
 pub use crate::types::limits;
+pub use crate::types::transaction::Check;
 pub use crate::types::{
     Change, ClusterId, Consistency, Error, Kind, Limits, NodeId, PartitionId, Result, Revision,
 };

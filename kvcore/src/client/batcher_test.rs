@@ -39,6 +39,7 @@ impl Handler for Node {
                 (values.collect(), Outcome::Batch { outcomes })
             }
             delete @ Mutation::Delete { .. } => panic!("{delete:?}"),
+            other => panic!("{other:?}"),
         };
         let too_large = values.iter().any(|value| value.len() > self.value_bytes);
         self.asked.send(values).unwrap();

@@ -7,6 +7,7 @@
 //! - `retry` retries until a response or the deadline.
 //! - `batcher` and `send_window` batch writes within and across partitions.
 //! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions.
+//! - `prefix` counts and deletes by prefix, and `transaction` collects reads and writes for one commit.
 //!
 //! Invariant: once an attempt may have been applied, the outcome stays unknown until the partition
 //! itself reports it.
@@ -14,13 +15,16 @@
 mod batcher;
 mod multi_key;
 mod operations;
+mod prefix;
 mod retry;
 mod router;
 mod scan;
 mod send_window;
 mod session;
+mod transaction;
 
 pub use batcher::{Sending, Waiter};
 pub use operations::{Attempt, Client, Found, Way, revision};
 pub use router::Router;
 pub use scan::{Pair, Query, Scan, behind};
+pub use transaction::Transaction;

@@ -33,7 +33,7 @@ pub enum Way {
 pub struct Client {
     way: Way,
     pub(super) session: Session,
-    seam: Seam,
+    pub(super) seam: Seam,
     pub(super) limits: Limits,
     pub(super) in_flight: Budget,
     /// How many partitions there are, once that is known.
@@ -128,6 +128,29 @@ impl Client {
         self.limits.check_key(&key)?;
         match self.mutate(Mutation::Delete { key, if_revision }, timeout).await? {
             Outcome::Deleted { existed } => Ok(existed),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Adds to the integer that a key holds; the sum and its revision. `attempt` numbers it in the caller's own session.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the value is no decimal integer or the sum overflows; as [`put`](Client::put).
+    pub async fn increment(
+        &self,
+        attempt: Option<Attempt>,
+        key: Bytes,
+        by: i64,
+        timeout: Duration,
+    ) -> Result<(i64, Revision)> {
+        self.limits.check_key(&key)?;
+        let increment = Mutation::Increment { key, by };
+        let outcome = match attempt {
+            Some(attempt) => self.run(attempt, increment, timeout).await?,
+            None => self.mutate(increment, timeout).await?,
+        };
+        match outcome {
+            Outcome::Incremented { value, revision } => Ok((value, revision)),
             _ => Err(unexpected()),
         }
     }

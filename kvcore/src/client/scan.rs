@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use super::operations::{Client, unexpected};
 use super::retry::LONGEST;
 use crate::rpc::message::{self, execute, executed};
+pub use crate::types::transaction::behind;
 use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, limits};
 
 /// Bytes that wait to be merged, of all partitions together.
@@ -55,15 +56,6 @@ pub struct Query {
     pub freshness: Freshness,
     /// How long fetching a page may take.
     pub timeout: Duration,
-}
-
-/// The first key behind all that begin with `prefix`; none if there is nothing behind them.
-pub fn behind(prefix: &[u8]) -> Option<Bytes> {
-    let (last, before) = prefix.split_last()?;
-    match last.checked_add(1) {
-        Some(next) => Some([before, &[next]].concat().into()),
-        None => behind(before),
-    }
 }
 
 /// A key with its value and revision.
@@ -280,6 +272,7 @@ impl Part {
             consistency: query.freshness.consistency.number(),
             nearest: query.freshness.nearest,
             largest: u32::try_from(self.largest).ok(),
+            count_only: false,
         };
         let (places, page) = (Arc::clone(places), fetch(client.clone(), query, scan));
         let page = tokio::spawn(async move {
@@ -358,7 +351,7 @@ impl Part {
 }
 
 /// Asks for a page.
-fn fetch(
+pub(super) fn fetch(
     client: Client,
     query: &Query,
     scan: message::Scan,
@@ -385,7 +378,7 @@ fn detached(pair: &message::Pair) -> Pair {
 }
 
 /// The first key behind that one.
-fn just_behind(key: &[u8]) -> Bytes {
+pub(super) fn just_behind(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 

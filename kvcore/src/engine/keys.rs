@@ -7,7 +7,12 @@
 //!                            2 applied     how far the log has been applied
 //!                            3 session     session u64 | sequence u64: the answer given to a command
 //!                            4 state       the state of the metadata group
+//!                            5 transaction 0: the lowest attempt index that may commit
+//!                                          1 | attempt: locks and staged writes
+//!                                          2 | attempt | participant u16: a commit record
 //! ```
+//!
+//! An attempt is home u16 | index u64 | nonce u64.
 //!
 //! Numbers are big-endian, so keys sort numerically and each group is one contiguous range. A
 //! partition's group number is its partition number; `0xFFFF` is the metadata group. User keys keep
@@ -18,7 +23,8 @@ use std::ops::Range;
 use bytes::{BufMut, Bytes};
 
 use super::{Family, Ranges, View};
-use crate::types::{GroupId, Result, SessionId, limits};
+use crate::types::transaction::AttemptId;
+use crate::types::{GroupId, PartitionId, Result, SessionId, limits};
 
 const METADATA: u16 = 0xFFFF;
 const GROUP_BYTES: usize = 2;
@@ -29,6 +35,7 @@ const REPLICA: u8 = 1;
 const APPLIED: u8 = 2;
 const SESSION: u8 = 3;
 const STATE: u8 = 4;
+const TRANSACTION: u8 = 5;
 
 /// What stands before each user's key of a group in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
@@ -114,6 +121,37 @@ pub fn state(group: GroupId) -> Vec<u8> {
     meta(group, STATE)
 }
 
+/// All of a partition's transaction records in [`Family::Meta`].
+pub fn transaction_range(group: GroupId) -> Range<Vec<u8>> {
+    meta(group, TRANSACTION)..meta(group, TRANSACTION + 1)
+}
+
+/// The key of the lowest attempt index that may still commit.
+pub fn attempt_floor(group: GroupId) -> Vec<u8> {
+    [meta(group, TRANSACTION), vec![0]].concat()
+}
+
+/// The key of a prepared transaction.
+pub fn prepared(group: GroupId, attempt: AttemptId) -> Vec<u8> {
+    attempt_record(group, 1, attempt)
+}
+
+/// The key of a commit record.
+pub fn committed(group: GroupId, attempt: AttemptId, participant: PartitionId) -> Vec<u8> {
+    let mut stored = attempt_record(group, 2, attempt);
+    stored.put_u16(participant.0);
+    stored
+}
+
+fn attempt_record(group: GroupId, kind: u8, attempt: AttemptId) -> Vec<u8> {
+    let mut stored = meta(group, TRANSACTION);
+    stored.put_u8(kind);
+    stored.put_u16(attempt.home.0);
+    stored.put_u64(attempt.index);
+    stored.put_u64(attempt.nonce);
+    stored
+}
+
 /// Every stored group, with the value of its replica record, partitions first. Takes one short read
 /// for each group, however much the groups hold.
 ///
@@ -174,7 +212,6 @@ mod tests {
 
     use super::*;
     use crate::engine::{Batch, Engine, MemoryEngine};
-    use crate::types::PartitionId;
 
     fn any_group() -> impl Strategy<Value = GroupId> {
         prop_oneof![

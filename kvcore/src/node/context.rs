@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::host::Host;
+use super::outbox::Outbox;
 use super::storage::Storage;
 use super::storage::space::Space;
 use crate::metadata::{Change, Decision, Metadata, State};
@@ -91,6 +92,7 @@ pub(super) struct Core {
     pub(super) departed: watch::Sender<Option<Departure>>,
     pub(super) metadata: Metadata,
     pub(super) host: Host,
+    pub(super) outbox: Outbox,
 }
 
 impl Core {

@@ -6,6 +6,7 @@
 //!
 //! - `storage`: the data directory, log and storage engine.
 //! - `host`: the partition replicas on this node.
+//! - `outbox`: queued steps of transactions.
 //! - `context`: the state that all tasks share.
 //! - `health`: failure detection and failover.
 //! - `replicas`: reconciliation, log compaction and quiescence; `rebalance`: replica moves.
@@ -23,6 +24,7 @@ mod health;
 mod host;
 mod lifecycle;
 mod metrics;
+mod outbox;
 mod rebalance;
 mod replicas;
 mod service;

@@ -8,9 +8,10 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::log_time::LogTime;
-use super::prefetch;
+use super::prefetch::{self, Stored};
 use super::readers::Readers;
 use super::sessions::{Sessions, Verdict, untimely};
+use super::transactions::{self, Locks};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
 use crate::types::level::{self, FeatureLevel};
@@ -99,41 +100,43 @@ impl Header {
 
 /// The state of one partition, as far as it is not simply in the engine.
 pub(super) struct Partition {
-    group: GroupId,
-    engine: Arc<dyn Engine>,
-    header: Header,
+    pub(super) group: GroupId,
+    pub(super) engine: Arc<dyn Engine>,
+    pub(super) header: Header,
+    pub(super) locks: Locks,
     /// That of the header, for who proposes.
     log_time: LogTime,
     sessions: Sessions,
-    unwritten: Unwritten,
+    pub(super) unwritten: Unwritten,
     readers: Readers,
     /// Stored revisions of the keys that the batch under construction depends on.
-    prefetched: HashMap<Vec<u8>, Revision>,
+    prefetched: HashMap<Vec<u8>, Stored>,
 }
 
 /// The revisions of the keys that the batch under construction changes; 0 for one that it removes. Looked up in the batch
 /// when somebody asks: most commands have no condition.
 #[derive(Default)]
-struct Unwritten {
-    revisions: HashMap<Vec<u8>, Revision>,
+pub(super) struct Unwritten {
+    keys: HashMap<Vec<u8>, Stored>,
     /// How many of the batch's operations are noted.
     noted: usize,
 }
 
 impl Unwritten {
-    fn revision(&mut self, key: &[u8], batch: &Batch) -> Option<Revision> {
+    /// The keys that the batch changes, by engine key.
+    pub(super) fn of(&mut self, batch: &Batch) -> &HashMap<Vec<u8>, Stored> {
         for operation in batch.operations_from(self.noted) {
-            let (key, revision) = match operation {
+            let (key, stored) = match operation {
                 Operation::Put { family: Family::Data, key, value } => {
-                    (key, value.first_chunk().map_or(0, |revision| u64::from_le_bytes(*revision)))
+                    (key, Stored::present(value).unwrap_or(Stored::ABSENT))
                 }
-                Operation::Delete { family: Family::Data, key } => (key, 0),
+                Operation::Delete { family: Family::Data, key } => (key, Stored::ABSENT),
                 _ => continue,
             };
-            self.revisions.insert(key.to_vec(), revision);
+            self.keys.insert(key.to_vec(), stored);
         }
         self.noted = batch.len();
-        self.revisions.get(key).copied()
+        &self.keys
     }
 }
 
@@ -149,6 +152,7 @@ impl Partition {
             group,
             engine,
             header: Header::default(),
+            locks: Locks::default(),
             log_time: LogTime::default(),
             sessions: Sessions::new(group, session_limit),
             unwritten: Unwritten::default(),
@@ -162,17 +166,17 @@ impl Partition {
         self.log_time.clone()
     }
 
-    /// The revision of a key's value, 0 if it has none.
-    fn revision(&mut self, key: &[u8], batch: &Batch) -> Result<Revision> {
+    /// The state of a key, including the batch under construction.
+    pub(super) fn stored(&mut self, key: &[u8], batch: &Batch) -> Result<Stored> {
         let key = keys::data(self.group, key);
-        if let Some(revision) = self.unwritten.revision(&key, batch)
+        if let Some(stored) = self.unwritten.of(batch).get(&key)
             && !planted(Bug::BlindCommands)
         {
-            return Ok(revision);
+            return Ok(*stored);
         }
         match self.prefetched.get(&key) {
-            Some(revision) => Ok(*revision),
-            None => prefetch::revision(self.engine.get(Family::Data, &key)?),
+            Some(stored) => Ok(*stored),
+            None => Stored::of(self.engine.get(Family::Data, &key)?),
         }
     }
 
@@ -181,13 +185,16 @@ impl Partition {
         let (Some(wanted), Some(key)) = (mutation.if_revision(), mutation.key()) else {
             return Ok(None);
         };
-        let revision = self.revision(key, batch)?;
+        let revision = self.stored(key, batch)?.revision;
         let code = Kind::Conflict.code();
         let refused = Outcome::Refused { code, revision: Some(revision) };
         Ok((revision != wanted).then_some(refused))
     }
 
     fn change(&mut self, mutation: &Mutation<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
+        if self.locks.blocks(mutation.accesses()) {
+            return Ok(Outcome::Contended);
+        }
         if let Some(refused) = self.conflict(mutation, batch)? {
             return Ok(refused);
         }
@@ -201,19 +208,35 @@ impl Partition {
                 });
                 Ok(Outcome::Batch { outcomes: outcomes.collect::<Result<_>>()? })
             }
+            Mutation::Increment { key, by } => self.increment(key, *by, batch),
+            Mutation::Commit { part, votes, .. } => self.commit(part, votes.as_deref(), batch),
+            Mutation::Prepare { attempt, part } => self.prepare(*attempt, part, batch),
+            Mutation::Complete { steps } => self.complete(steps, batch),
         }
     }
 
     fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Outcome {
         self.header.revision += 1;
-        let revision = self.header.revision;
+        self.store(key, value, self.header.revision, batch);
+        Outcome::Put { revision: self.header.revision }
+    }
+
+    pub(super) fn store(&self, key: &[u8], value: &[u8], revision: Revision, batch: &mut Batch) {
         let (group, written_by) = (keys::data_prefix(self.group), revision.to_le_bytes());
         batch.put_pieces(Family::Data, &[&group, key], &[&written_by, value]);
-        Outcome::Put { revision }
+    }
+
+    fn increment(&mut self, key: &[u8], by: i64, batch: &mut Batch) -> Result<Outcome> {
+        let Some(current) = self.stored(key, batch)?.integer else {
+            return Ok(Outcome::NotAnInteger);
+        };
+        let Some(value) = current.checked_add(by) else { return Ok(Outcome::Overflow) };
+        self.put(key, value.to_string().as_bytes(), batch);
+        Ok(Outcome::Incremented { value, revision: self.header.revision })
     }
 
     fn delete(&mut self, key: &[u8], batch: &mut Batch) -> Result<Outcome> {
-        let existed = self.revision(key, batch)? != 0;
+        let existed = self.stored(key, batch)?.revision != 0;
         if existed {
             self.header.revision += 1;
             batch.delete(Family::Data, keys::data(self.group, key));
@@ -222,6 +245,9 @@ impl Partition {
     }
 
     fn run(&mut self, command: &Command<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
+        if !command.mutation.has_session() {
+            return self.change(&command.mutation, batch);
+        }
         self.sessions.forget(command, batch)?;
         match self.sessions.judge(command, self.header.time_ms) {
             Verdict::Known(outcome) => return Ok(outcome),
@@ -234,7 +260,9 @@ impl Partition {
             Verdict::Fresh => {}
         }
         let outcome = self.change(&command.mutation, batch)?;
-        self.sessions.remember(command, outcome.clone(), batch)?;
+        if !matches!(outcome, Outcome::Contended) {
+            self.sessions.remember(command, outcome.clone(), batch)?;
+        }
         Ok(outcome)
     }
 }
@@ -244,6 +272,7 @@ impl Apply for Partition {
         let view = self.engine.view()?;
         self.header = Header::read(view.as_ref(), self.group)?;
         self.log_time.reached(self.header.time_ms);
+        transactions::apply::load(&self.locks, view.as_ref(), self.group)?;
         self.sessions.load(view.as_ref())
     }
 
@@ -255,9 +284,10 @@ impl Apply for Partition {
         })
     }
 
-    fn apply(&mut self, _at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
+    fn apply(&mut self, at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
         let entry = Entry::decode(payload)?;
         self.sessions.level = entry.level;
+        transactions::apply::begin_entry(&self.locks, at.index);
         self.header.time_ms = self.header.time_ms.max(entry.time_ms);
         self.log_time.reached(self.header.time_ms);
         self.sessions.expire(self.header.time_ms, batch);
@@ -273,6 +303,7 @@ impl Apply for Partition {
     fn written(&mut self) {
         self.unwritten = Unwritten::default();
         self.prefetched = HashMap::new();
+        self.locks.written();
     }
 }
 
@@ -281,10 +312,16 @@ pub(super) const REVISION: usize = size_of::<Revision>();
 
 /// A value as it is stored: the value, without copying it, and its revision.
 pub(super) fn parse_stored(stored: &Bytes) -> Result<(Bytes, Revision)> {
+    let (revision, value) = split_stored(stored)?;
+    Ok((stored.slice_ref(value), revision))
+}
+
+/// The revision and the value of a stored value.
+pub(super) fn split_stored(stored: &[u8]) -> Result<(Revision, &[u8])> {
     let (revision, value) = stored
         .split_first_chunk::<REVISION>()
         .ok_or_else(|| Error::new(Kind::Corruption, "stored value has no revision"))?;
-    Ok((stored.slice_ref(value), u64::from_le_bytes(*revision)))
+    Ok((u64::from_le_bytes(*revision), value))
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ fn only_if(revision: Revision, mut mutation: Mutation) -> Mutation {
         Mutation::Put { if_revision, .. } | Mutation::Delete { if_revision, .. } => {
             *if_revision = Some(revision);
         }
-        Mutation::Batch { .. } => panic!("a batch has no condition"),
+        _ => panic!("only puts and deletes have a condition"),
     }
     mutation
 }

@@ -5,18 +5,19 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::apply::{self, Entry};
-use super::sessions;
+use super::{sessions, transactions};
 use crate::types::{Error, Kind, Result};
 
 /// Reads a record, and writes it anew.
 pub type Rewrite = fn(&[u8]) -> Result<Bytes>;
 
 /// All records of this floor that lie on disk.
-pub const RECORDS: [Rewrite; 4] = [
+pub const RECORDS: [Rewrite; 5] = [
     |bytes| Entry::decode(bytes)?.encode(),
     rewrite::<apply::Header>,
     rewrite::<sessions::Header>,
     rewrite::<sessions::Record>,
+    |bytes| Ok(transactions::apply::Record::decode(bytes)?.encode()?.into()),
 ];
 
 fn rewrite<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Bytes> {

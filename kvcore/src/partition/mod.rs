@@ -9,6 +9,7 @@
 //! - Reads: leadership is confirmed by one ReadIndex request for all waiting reads (`read_index`)
 //!   or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
 //!   point-in-time `view`. `readers` runs reads that may block on the disk.
+//! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `verify` checks the data of a stopped node, and `fuzzing` exposes the decoders.
 //!
 //! Each key stores an 8-byte revision followed by the value. The partition also stores its revision
@@ -25,10 +26,13 @@ mod read_index;
 mod readers;
 mod replica;
 mod sessions;
+mod transactions;
 mod verify;
 mod view;
+mod writer;
 
 pub use readers::{ReadPools, Readers};
 pub use replica::{Replica, ReplicaOptions};
+pub use transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 pub use verify::{Tally, audit, audit_entry};
 pub use view::{Moment, Pair, Span, Value};

@@ -103,6 +103,11 @@ impl Proposer {
     /// # Errors
     /// `Overloaded` if the queue is full; else as [`Group::propose`], and the command's own refusal.
     pub(super) async fn propose(&self, command: Command, held: Held) -> Result<Outcome> {
+        self.result_of(self.submit(command, held).await?)
+    }
+
+    /// As [`propose`](Proposer::propose), but the command's own refusal is an outcome.
+    pub(super) async fn submit(&self, command: Command, held: Held) -> Result<Outcome> {
         let (tell, answer) = oneshot::channel();
         let place = Arc::new(Mutex::new(Some(Waiting { command, answer: tell, held })));
         let _claim = Claim(place.clone());
@@ -116,25 +121,26 @@ impl Proposer {
                 Error::new(Kind::Unavailable, "the replica is shutting down")
             }
         })?;
-        match answer.await {
-            Ok(outcome) => outcome?.into_result().map_err(|error| {
-                if error.kind() != Kind::Overloaded {
-                    return error;
-                }
-                match level::require(
-                    self.level.load(Ordering::Relaxed),
-                    level::MANY_SESSIONS,
-                    "a higher limit",
-                ) {
-                    Ok(()) => error,
-                    Err(remedy) => error.because(remedy),
-                }
-            }),
-            Err(_) => Err(Error::new(
+        answer.await.unwrap_or_else(|_| {
+            Err(Error::new(
                 Kind::Timeout,
                 "the replica stopped with the command in flight; it may have been applied",
-            )),
-        }
+            ))
+        })
+    }
+
+    /// Turns a refusal into an error.
+    pub(super) fn result_of(&self, outcome: Outcome) -> Result<Outcome> {
+        outcome.into_result().map_err(|error| {
+            if error.kind() != Kind::Overloaded {
+                return error;
+            }
+            let current = self.level.load(Ordering::Relaxed);
+            match level::require(current, level::MANY_SESSIONS, "a higher limit") {
+                Ok(()) => error,
+                Err(remedy) => error.because(remedy),
+            }
+        })
     }
 }
 

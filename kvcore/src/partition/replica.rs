@@ -1,8 +1,12 @@
 //! This node's copy of one partition.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use bytes::Bytes;
+use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
 use super::apply::{Partition, parse_stored};
@@ -11,17 +15,21 @@ use super::log_time::Calendar;
 use super::propose::Proposer;
 use super::read_index::Barrier;
 use super::readers::{ReadPools, Readers};
-use super::view::{Moment, Value};
+use super::transactions::{Locks, Reservations, TURN_WAIT};
+use super::view::{Moment, Span, Value};
 use crate::engine::{Engine, Family, keys};
 use crate::raft::{Group, GroupOptions, LogStore, Staging};
 use crate::rpc::Pool;
 use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
+use crate::types::transaction::{Access, AttemptId};
 use crate::types::{
-    Command, Consistency, Error, GroupId, Kind, Limits, NodeId, Outcome, PartitionId, ReplicaId,
-    Result, Seam, limits,
+    Consistency, Error, GroupId, Kind, Limits, NodeId, PartitionId, ReplicaId, Result, Seam, limits,
 };
 use crate::wal::Tag;
+
+/// The longest that a read waits for locks before its client is told to retry.
+const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// What a replica is started with.
 pub struct ReplicaOptions {
@@ -51,7 +59,10 @@ pub struct ReplicaOptions {
 pub struct Replica {
     partition: PartitionId,
     group: Group,
-    proposer: Proposer,
+    pub(super) proposer: Proposer,
+    pub(super) locks: Locks,
+    pub(super) reservations: Reservations,
+    pub(super) seam: Seam,
     barrier: Barrier,
     lease: Lease,
     engine: Arc<dyn Engine>,
@@ -74,6 +85,7 @@ impl Replica {
             options.reads.apply,
         );
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
+        let locks = apply.locks.clone();
         let group = Group::start(GroupOptions {
             tag: Tag { group: GroupId::Partition(partition), replica: options.replica },
             log: options.log,
@@ -84,7 +96,7 @@ impl Replica {
             timers: options.timers,
         })
         .await?;
-        let lease = Lease::new(group.clone(), options.seam);
+        let lease = Lease::new(group.clone(), options.seam.clone());
         let proposer = Proposer::start(group.clone(), calendar);
         let barrier = Barrier::new(group.clone(), options.pool.clone());
         let stopped = AtomicBool::new(false);
@@ -92,6 +104,9 @@ impl Replica {
             partition,
             group,
             proposer,
+            reservations: Reservations::new(locks.clone()),
+            locks,
+            seam: options.seam,
             barrier,
             lease,
             engine,
@@ -128,16 +143,6 @@ impl Replica {
         self.group.found(node).await
     }
 
-    /// Applies a command exactly once, if this replica leads. `held` is dropped when the command takes
-    /// up no room here any more: later than the call, if the caller gives up with it under way.
-    ///
-    /// # Errors
-    /// `Unavailable` if it does not lead, `Overloaded`, `SessionExpired`, `Timeout`, `Internal`.
-    pub async fn write(&self, command: Command, held: Box<dyn Send>) -> Result<Outcome> {
-        let write = trace_span!(target: "stages", "write");
-        self.proposer.propose(command, held).instrument(write).await
-    }
-
     /// How far another replica must have applied the log to answer reads as of now, if this one leads.
     ///
     /// # Errors
@@ -163,10 +168,17 @@ impl Replica {
         key: &[u8],
         wanted: Consistency,
     ) -> Result<(Option<Value>, Consistency)> {
-        let key = keys::data(self.group.tag().group, key);
-        let read = self.look(wanted, || self.sound(self.engine.get_cached(Family::Data, &key)));
-        let (cached, how) = read.instrument(trace_span!(target: "stages", "read")).await?;
-        let stored = match cached {
+        let (access, key) = (Access::Read(key), keys::data(self.group.tag().group, key));
+        let cached = || self.sound(self.engine.get_cached(Family::Data, &key));
+        // The locks first: one that is gone by then has left its write in the engine.
+        let read = self.look(wanted, || Ok((self.writers(access, wanted), cached()?)));
+        let ((writers, mut found), how) =
+            read.instrument(trace_span!(target: "stages", "read")).await?;
+        if !writers.is_empty() {
+            Box::pin(self.wait_for(writers)).await?;
+            found = self.group.look(cached)?;
+        }
+        let stored = match found {
             Some(stored) => Ok(stored),
             // The state only gains committed entries, so a later read is at least as fresh.
             None => {
@@ -181,13 +193,73 @@ impl Replica {
         ))
     }
 
-    /// The partition at one moment, and how that was found: as for [`read`](Replica::read).
+    /// A view for reading these keys, and its consistency level. Unless a stale read is enough, none of the keys is
+    /// locked for writing in it.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
-    pub async fn moment(self: &Arc<Self>, wanted: Consistency) -> Result<(Moment, Consistency)> {
-        let (view, how) = self.look(wanted, || self.engine.view()).await?;
+    pub async fn moment(
+        self: &Arc<Self>,
+        keys: &[Bytes],
+        wanted: Consistency,
+    ) -> Result<(Moment, Consistency)> {
+        let keys = if wanted == Consistency::Stale { &[] } else { keys };
+        let unlocked = || self.locks.if_unlocked(keys, || self.engine.view()).transpose();
+        let (view, how) = match self.look(wanted, unlocked).await? {
+            (Some(view), how) => (view, how),
+            (None, how) => {
+                // Without a reservation, a steady stream of transactions could keep one of the keys locked.
+                let priority = self.new_priority();
+                let _release = self.reservations.release_on_drop(priority);
+                let footprint = keys.iter().map(|key| Access::Read(key)).collect();
+                self.reservations.add(priority, Arc::new(footprint));
+                let view = self
+                    .locks
+                    .wait(Instant::now() + TURN_WAIT, || self.group.look(unlocked).transpose());
+                (view.await.ok_or_else(Error::locked)??, how)
+            }
+        };
         Ok((Moment::new(Arc::clone(self), view), how))
+    }
+
+    /// A view for reading a page, and its consistency level. Unless a stale read is enough, it includes every transaction
+    /// in the span that committed before the call.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn moment_for_page(
+        self: &Arc<Self>,
+        span: &Span,
+        wanted: Consistency,
+    ) -> Result<(Moment, Consistency)> {
+        let access = Access::Range(&span.start, span.end.as_deref());
+        let look = || {
+            let writers = self.writers(access, wanted);
+            Ok(if writers.is_empty() { Ok(self.engine.view()?) } else { Err(writers) })
+        };
+        let (view, how) = match self.look(wanted, look).await? {
+            (Ok(view), how) => (view, how),
+            (Err(writers), how) => {
+                self.wait_for(writers).await?;
+                (self.group.look(|| self.engine.view())?, how)
+            }
+        };
+        Ok((Moment::new(Arc::clone(self), view), how))
+    }
+
+    /// The transactions that a read must wait for.
+    fn writers(&self, read: Access<'_>, wanted: Consistency) -> BTreeSet<AttemptId> {
+        match wanted {
+            Consistency::Stale => BTreeSet::new(),
+            _ => self.locks.writers(read),
+        }
+    }
+
+    async fn wait_for(&self, writers: BTreeSet<AttemptId>) -> Result<()> {
+        match self.locks.resolved(writers, Instant::now() + LOCK_WAIT).await {
+            true => Ok(()),
+            false => Err(Error::locked().with("partition", self.partition)),
+        }
     }
 
     /// Looks at the engine when a look is as fresh as wanted.

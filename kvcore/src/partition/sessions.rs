@@ -48,6 +48,7 @@ impl Record {
     fn weight(&self) -> usize {
         match &self.outcome {
             Outcome::Batch { outcomes } => ANSWER + outcomes.len() * ANSWER_PART,
+            Outcome::Committed { results, .. } => ANSWER + results.len() * ANSWER_PART,
             _ => ANSWER,
         }
     }

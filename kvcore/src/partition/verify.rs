@@ -5,6 +5,7 @@ use crate::types::{Error, GroupId, Kind, PartitionId, Result, Revision};
 
 use super::apply::{Entry, Header, parse_stored};
 use super::sessions::Sessions;
+use super::transactions::{self, Locks};
 
 /// How many pairs are read at once.
 const PAGE: usize = 1024;
@@ -32,6 +33,7 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
     let header = Header::read(view, group)?;
     let mut sessions = Sessions::new(group, usize::MAX);
     sessions.load(view)?;
+    transactions::apply::load(&Locks::default(), view, group)?;
     let mut tally =
         Tally { sessions: sessions.len(), revision: header.revision, ..Tally::default() };
     let mut range = keys::data_range(group);

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-use super::message::{self, execute, executed, outcome, reply, request};
+use super::message::{self, commit_check, execute, executed, outcome, reply, request};
+use crate::types::transaction::{Check, Part, Priority};
 use crate::types::{
-    Change, ClusterId, Command, Epoch, Error, GroupId, Kind, Mutation, NodeId, Outcome, Result,
-    SessionId,
+    Change, ClusterId, Command, Epoch, Error, GroupId, Kind, Mutation, NodeId, Outcome,
+    PartitionId, Result, SessionId,
 };
 
 /// The longest error message that is sent, in bytes.
@@ -78,6 +79,7 @@ pub fn failure(error: &Error) -> message::Failure {
         message,
         revision: error.revision(),
         log_time_ms: error.log_time_ms(),
+        check: error.failed_check().and_then(|check| check.try_into().ok()),
     }
 }
 
@@ -87,6 +89,9 @@ pub fn error(failure: message::Failure) -> Error {
     let mut error = Error::new(kind, failure.message);
     if let Some(revision) = failure.revision {
         error = error.at_revision(revision);
+    }
+    if let Some(check) = failure.check {
+        error = error.at_check(check);
     }
     if let Some(log_time_ms) = failure.log_time_ms {
         error = error.at_log_time(log_time_ms);
@@ -146,16 +151,24 @@ impl From<Command> for message::Execute {
     fn from(command: Command) -> message::Execute {
         let operation = match command.mutation {
             Mutation::Put { key, value, if_revision } => {
-                execute::Operation::Put(message::Put { key, value, if_revision })
+                Some(execute::Operation::Put(message::Put { key, value, if_revision }))
             }
             Mutation::Delete { key, if_revision } => {
-                execute::Operation::Delete(message::Delete { key, if_revision })
+                Some(execute::Operation::Delete(message::Delete { key, if_revision }))
             }
-            Mutation::Batch { changes } => execute::Operation::Batch(message::Batch {
+            Mutation::Batch { changes } => Some(execute::Operation::Batch(message::Batch {
                 // Whoever sends it knows where it goes.
                 partition: 0,
                 changes: changes.into_iter().map(message::Change::from).collect(),
-            }),
+            })),
+            Mutation::Increment { key, by } => {
+                Some(execute::Operation::Increment(message::Increment { key, by }))
+            }
+            Mutation::Commit { part, priority, .. } => {
+                Some(execute::Operation::Commit(commit(part, priority)))
+            }
+            // Not commands of clients: they travel in `Participate`.
+            Mutation::Prepare { .. } | Mutation::Complete { .. } => None,
         };
         message::Execute {
             session: command.session.0,
@@ -163,7 +176,7 @@ impl From<Command> for message::Execute {
             lowest_unanswered: command.lowest_unanswered,
             not_after_ms: command.not_after_ms,
             hops: 0,
-            operation: Some(operation),
+            operation,
         }
     }
 }
@@ -183,7 +196,17 @@ impl TryFrom<message::Execute> for Command {
             execute::Operation::Batch(message::Batch { changes, .. }) => {
                 Mutation::Batch { changes: changes.into_iter().map(Change::from).collect() }
             }
-            execute::Operation::Get(_)
+            execute::Operation::Increment(message::Increment { key, by }) => {
+                Mutation::Increment { key, by }
+            }
+            execute::Operation::Commit(commit) => Mutation::Commit {
+                part: part_of(&commit)?,
+                votes: None,
+                priority: commit.priority.map(Into::into),
+            },
+            execute::Operation::Reserve(_)
+            | execute::Operation::Participate(_)
+            | execute::Operation::Get(_)
             | execute::Operation::GetMany(_)
             | execute::Operation::Scan(_) => {
                 return Err(Error::new(
@@ -199,6 +222,65 @@ impl TryFrom<message::Execute> for Command {
             not_after_ms: execute.not_after_ms,
             mutation,
         })
+    }
+}
+
+fn commit(part: Part, priority: Option<Priority>) -> message::Commit {
+    let checks = part.checks.into_iter().map(|(_, check)| message::CommitCheck {
+        check: Some(match check {
+            Check::Revision { key, revision } => {
+                commit_check::Check::Key(message::KeyCheck { key, revision })
+            }
+            Check::Range { start, end } => {
+                commit_check::Check::Range(message::RangeCheck { start, end })
+            }
+        }),
+    });
+    let writes = part.writes.into_iter().map(Into::into).collect();
+    message::Commit { checks: checks.collect(), writes, priority: priority.map(Into::into) }
+}
+
+/// The checks and writes of a commit as it arrives.
+///
+/// # Errors
+/// As [`checks`].
+pub fn part_of(commit: &message::Commit) -> Result<Part> {
+    Ok(Part::new(checks(&commit.checks)?, commit.writes.iter().cloned().map(Into::into).collect()))
+}
+
+/// Checks as they arrive.
+///
+/// # Errors
+/// `InvalidArgument` for one that is empty or unknown. Ignoring it would commit without the condition.
+pub fn checks(checks: &[message::CommitCheck]) -> Result<Vec<Check>> {
+    let checks = checks.iter().map(|check| {
+        Ok(match required(check.check.clone(), "check")? {
+            commit_check::Check::Key(check) => Check::revision(check.key, check.revision),
+            commit_check::Check::Range(range) => Check::range(range.start, range.end),
+        })
+    });
+    checks.collect()
+}
+
+/// The request that reserves what a part reads and writes.
+pub fn reserve(partition: PartitionId, part: &Part, priority: Priority) -> execute::Operation {
+    let mut commit = commit(part.clone(), Some(priority));
+    commit.writes.iter_mut().for_each(|write| write.value = None);
+    execute::Operation::Reserve(message::Reserve {
+        partition: partition.0.into(),
+        commit: Some(commit),
+    })
+}
+
+impl From<Priority> for message::Priority {
+    fn from(Priority { began_ms, nonce }: Priority) -> message::Priority {
+        message::Priority { began_ms, nonce }
+    }
+}
+
+impl From<message::Priority> for Priority {
+    fn from(message::Priority { began_ms, nonce }: message::Priority) -> Priority {
+        Priority { began_ms, nonce }
     }
 }
 
@@ -231,7 +313,16 @@ pub fn executed(outcome: Outcome, epoch: Epoch) -> Result<message::Executed> {
         Outcome::Batch { outcomes } => executed::Result::Changed(message::Changed {
             outcomes: outcomes.into_iter().map(part).collect::<Result<_>>()?,
         }),
-        Outcome::Refused { .. } => {
+        Outcome::Committed { results, .. } => executed::Result::Changed(message::Changed {
+            outcomes: results
+                .into_iter()
+                .map(|result| part(result.into()))
+                .collect::<Result<_>>()?,
+        }),
+        Outcome::Incremented { value, revision } => {
+            executed::Result::Incremented(message::IncrementResponse { value, revision })
+        }
+        _ => {
             return Err(Error::internal("a rejected command cannot be encoded as a result"));
         }
     };
@@ -260,6 +351,9 @@ impl TryFrom<message::Executed> for Outcome {
             Some(executed::Result::Changed(changed)) => {
                 let outcomes = changed.outcomes.into_iter().map(Outcome::try_from);
                 Ok(Outcome::Batch { outcomes: outcomes.collect::<Result<_>>()? })
+            }
+            Some(executed::Result::Incremented(message::IncrementResponse { value, revision })) => {
+                Ok(Outcome::Incremented { value, revision })
             }
             _ => Err(Error::internal("unexpected reply type for a write")),
         }

@@ -73,6 +73,27 @@ pub trait Front: Send + Sync + 'static {
         call: Call,
     ) -> BoxStream<'static, Result<message::ScanResponse>>;
 
+    /// Commits a transaction.
+    fn commit(&self, request: message::CommitRequest, call: Call)
+    -> Reply<message::CommitResponse>;
+
+    /// Adds to an integer.
+    fn increment(
+        &self,
+        request: message::IncrementRequest,
+        call: Call,
+    ) -> Reply<message::IncrementResponse>;
+
+    /// Counts the keys with a prefix.
+    fn count(&self, request: message::CountRequest, call: Call) -> Reply<message::CountResponse>;
+
+    /// Deletes the keys with a prefix.
+    fn delete_prefix(
+        &self,
+        request: message::DeletePrefixRequest,
+        call: Call,
+    ) -> Reply<message::DeletePrefixResponse>;
+
     /// What is asked of the cluster as a whole, as over a link.
     fn ask(&self, request: request::Body, call: Call) -> Answer;
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::error::{Error, Kind};
-use super::ids::{Revision, SessionId};
+use super::ids::{PartitionId, Revision, SessionId};
+use super::transaction::{Access, AttemptId, Check, Part, Priority, Step, Votes};
 
 /// Bytes that have most of a message for themselves.
 const LARGE: usize = 128 * 1024;
@@ -67,6 +68,35 @@ pub enum Mutation<B = Bytes> {
         /// The changes, to keys of one partition.
         changes: Vec<Change<B>>,
     },
+    /// Adds to the integer that a key holds as decimal text. This and the later variants need feature level 3.
+    Increment {
+        /// The key.
+        key: B,
+        /// What to add.
+        by: i64,
+    },
+    /// Commits a transaction at its home partition.
+    Commit {
+        /// As a client sends it, the whole transaction. In the log, the home partition's part.
+        part: Part<B>,
+        /// The votes of its other partitions, if it has any.
+        votes: Option<Box<Votes>>,
+        /// Its turn among contending operations. Not logged.
+        #[serde(skip)]
+        priority: Option<Priority>,
+    },
+    /// Checks, locks and stages a participant's part of a transaction.
+    Prepare {
+        /// The attempt that holds the locks.
+        attempt: AttemptId,
+        /// This partition's part.
+        part: Part<B>,
+    },
+    /// Completes attempts.
+    Complete {
+        /// Independent steps.
+        steps: Vec<Step>,
+    },
 }
 
 impl Mutation {
@@ -81,15 +111,27 @@ impl Mutation {
             Mutation::Delete { key, if_revision } => {
                 Mutation::Delete { key: copied(&key), if_revision }
             }
-            Mutation::Batch { changes } => {
-                let changes = changes.into_iter().map(|change| match change {
-                    Change::Put { key, value } => {
-                        Change::Put { key: copied(&key), value: copied(&value) }
-                    }
-                    Change::Delete { key } => Change::Delete { key: copied(&key) },
-                });
-                Mutation::Batch { changes: changes.collect() }
+            Mutation::Batch { changes } => Mutation::Batch { changes: detached(changes) },
+            Mutation::Increment { key, by } => Mutation::Increment { key: copied(&key), by },
+            Mutation::Commit { part: Part { mut checks, writes }, votes, priority } => {
+                for (_, check) in &mut checks {
+                    *check = match &*check {
+                        Check::Revision { key, revision } => {
+                            Check::revision(copied(key), *revision)
+                        }
+                        Check::Range { start, end } => {
+                            Check::range(copied(start), end.as_ref().map(copied))
+                        }
+                    };
+                }
+                Mutation::Commit {
+                    part: Part { checks, writes: detached(writes) },
+                    votes,
+                    priority,
+                }
             }
+            // Decoding has copied these.
+            Mutation::Prepare { .. } | Mutation::Complete { .. } => self,
         }
     }
 }
@@ -98,8 +140,36 @@ impl<B: AsRef<[u8]>> Mutation<B> {
     /// The key that the mutation is about; none if there may be several.
     pub fn key(&self) -> Option<&B> {
         match self {
-            Mutation::Put { key, .. } | Mutation::Delete { key, .. } => Some(key),
-            Mutation::Batch { .. } => None,
+            Mutation::Put { key, .. }
+            | Mutation::Delete { key, .. }
+            | Mutation::Increment { key, .. } => Some(key),
+            _ => None,
+        }
+    }
+
+    /// Everything that it reads and writes.
+    pub fn accesses(&self) -> impl Iterator<Item = Access<'_>> {
+        let (changes, part) = match self {
+            Mutation::Batch { changes } => (changes.as_slice(), None),
+            Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => (&[][..], Some(part)),
+            _ => (&[][..], None),
+        };
+        let written = self.key().into_iter().chain(changes.iter().map(Change::key));
+        written
+            .map(|key| Access::Write(key.as_ref()))
+            .chain(part.into_iter().flat_map(Part::accesses))
+    }
+
+    /// Whether its outcome is kept in a session. Steps between partitions and read-only commits have none.
+    pub fn has_session(&self) -> bool {
+        match self {
+            Mutation::Prepare { .. } | Mutation::Complete { .. } => false,
+            Mutation::Commit { part, votes, .. } => match votes.as_deref() {
+                None => !part.writes.is_empty(),
+                Some(Votes::Prepared { results, .. }) => !results.is_empty(),
+                Some(Votes::CheckFailed { .. }) => true,
+            },
+            _ => true,
         }
     }
 
@@ -109,7 +179,7 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             Mutation::Put { if_revision, .. } | Mutation::Delete { if_revision, .. } => {
                 *if_revision
             }
-            Mutation::Batch { .. } => None,
+            _ => None,
         }
     }
 
@@ -117,10 +187,22 @@ impl<B: AsRef<[u8]>> Mutation<B> {
     pub fn weight(&self) -> usize {
         match self {
             Mutation::Put { key, value, .. } => 64 + key.as_ref().len() + value.as_ref().len(),
-            Mutation::Delete { key, .. } => 64 + key.as_ref().len(),
+            Mutation::Delete { key, .. } | Mutation::Increment { key, .. } => {
+                64 + key.as_ref().len()
+            }
             Mutation::Batch { changes } => changes.iter().map(Change::weight).sum(),
+            Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => 64 + part.weight(),
+            Mutation::Complete { steps } => 32 * steps.len(),
         }
     }
+}
+
+fn detached(changes: Vec<Change>) -> Vec<Change> {
+    let changes = changes.into_iter().map(|change| match change {
+        Change::Put { key, value } => Change::Put { key: copied(&key), value: copied(&value) },
+        Change::Delete { key } => Change::Delete { key: copied(&key) },
+    });
+    changes.collect()
 }
 
 fn copied(bytes: &Bytes) -> Bytes {
@@ -141,6 +223,19 @@ pub struct Command<B = Bytes> {
     pub not_after_ms: u64,
     /// What to change.
     pub mutation: Mutation<B>,
+}
+
+impl Command {
+    /// The command for a mutation that has no session.
+    pub fn without_session(mutation: Mutation) -> Command {
+        Command {
+            session: SessionId(0),
+            sequence: 0,
+            lowest_unanswered: 0,
+            not_after_ms: 0,
+            mutation,
+        }
+    }
 }
 
 /// What applying one command came to. Errors are outcomes as well: they are remembered with the
@@ -170,22 +265,67 @@ pub enum Outcome {
         #[serde(deserialize_with = "parts")]
         outcomes: Vec<Outcome>,
     },
+    /// The key was incremented.
+    Incremented {
+        /// The sum.
+        value: i64,
+        /// The revision of the new value.
+        revision: Revision,
+    },
+    /// The key to increment holds no decimal integer.
+    NotAnInteger,
+    /// The increment would overflow.
+    Overflow,
+    /// The transaction was committed or, at a participant, prepared.
+    Committed {
+        /// That of the attempt; 0 if only one partition was involved.
+        nonce: u64,
+        /// The result of each write, in order.
+        results: Vec<Written>,
+    },
+    /// A check of the transaction failed.
+    CheckFailed {
+        /// Its index.
+        check: u32,
+        /// The key's revision; `None` for a range.
+        revision: Option<Revision>,
+    },
+    /// Other transactions are in the way for now. Nothing was changed, and this is not remembered.
+    Contended,
+    /// The answers to inquiries.
+    Decisions {
+        /// The attempt, the participant that asked, and whether it must apply its writes.
+        decisions: Vec<(AttemptId, PartitionId, bool)>,
+    },
 }
 
-/// What one change of a batch came to, as it is read. It has no batch in it: damaged bytes could nest them until the
-/// stack ends.
-#[derive(Deserialize)]
-enum Part {
-    Put { revision: Revision },
-    Deleted { existed: bool },
+/// The result of one write of a batch or transaction. Unlike [`Outcome`] it cannot nest, so corrupt bytes cannot
+/// overflow the stack.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Written {
+    /// The key was set.
+    Put {
+        /// The revision of the new value.
+        revision: Revision,
+    },
+    /// The key was removed, or was absent.
+    Deleted {
+        /// Whether it existed.
+        existed: bool,
+    },
+}
+
+impl From<Written> for Outcome {
+    fn from(written: Written) -> Outcome {
+        match written {
+            Written::Put { revision } => Outcome::Put { revision },
+            Written::Deleted { existed } => Outcome::Deleted { existed },
+        }
+    }
 }
 
 fn parts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Outcome>, D::Error> {
-    let parts = Vec::<Part>::deserialize(from)?.into_iter().map(|part| match part {
-        Part::Put { revision } => Outcome::Put { revision },
-        Part::Deleted { existed } => Outcome::Deleted { existed },
-    });
-    Ok(parts.collect())
+    Ok(Vec::<Written>::deserialize(from)?.into_iter().map(Outcome::from).collect())
 }
 
 impl Outcome {
@@ -194,7 +334,23 @@ impl Outcome {
     /// # Errors
     /// The kind that the command was refused with.
     pub fn into_result(self) -> Result<Outcome, Error> {
-        let Outcome::Refused { code, revision } = self else { return Ok(self) };
+        let invalid = |message| Err(Error::new(Kind::InvalidArgument, message));
+        let (code, revision) = match self {
+            Outcome::Refused { code, revision } => (code, revision),
+            Outcome::CheckFailed { check, revision } => {
+                return Err(Error::check_failed(check, revision));
+            }
+            Outcome::Contended => return Err(Error::locked()),
+            Outcome::NotAnInteger => {
+                return invalid(
+                    "the value is not a decimal integer of 64 bits; put one, or delete the key",
+                );
+            }
+            Outcome::Overflow => {
+                return invalid("the increment would overflow a signed 64-bit integer");
+            }
+            _ => return Ok(self),
+        };
         let kind = Kind::from_code(code).unwrap_or(Kind::Internal);
         let error = Error::new(
             kind,

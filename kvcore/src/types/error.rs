@@ -114,6 +114,7 @@ struct Inner {
     kind: Kind,
     message: String,
     revision: Option<Revision>,
+    failed_check: Option<u32>,
     log_time_ms: Option<u64>,
     unreadable: bool,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
@@ -126,6 +127,7 @@ impl Error {
             kind,
             message: message.into(),
             revision: None,
+            failed_check: None,
             log_time_ms: None,
             unreadable: false,
             source: None,
@@ -135,6 +137,28 @@ impl Error {
     /// An `Internal` error, for a violated invariant.
     pub fn internal(message: impl Into<String>) -> Error {
         Error::new(Kind::Internal, message)
+    }
+
+    /// The refusal of an operation that has waited too long for a transaction.
+    pub(crate) fn locked() -> Error {
+        Error::new(
+            Kind::Unavailable,
+            "a key is locked by an unfinished transaction; retry, and if it persists check that every partition has a quorum",
+        )
+    }
+
+    /// The `Conflict` of a commit whose check has failed. `revision` is the key's, or `None` for a range.
+    pub(crate) fn check_failed(check: u32, revision: Option<Revision>) -> Error {
+        let message = match revision {
+            None => "a check failed: the range holds a key that no check names",
+            Some(0) => "a check failed: the key does not exist",
+            Some(_) => "a check failed: the key has another revision",
+        };
+        let error = Error::new(Kind::Conflict, message).at_check(check).with("check", check);
+        match revision {
+            Some(revision) => error.at_revision(revision).with("revision", revision),
+            None => error,
+        }
     }
 
     /// Appends ``name=`value` `` to the message, unless it already has that pair.
@@ -167,6 +191,13 @@ impl Error {
     #[must_use]
     pub fn at_revision(mut self, revision: Revision) -> Error {
         self.0.revision = Some(revision);
+        self
+    }
+
+    /// Sets the index of the check that failed, for `Conflict`.
+    #[must_use]
+    pub(crate) fn at_check(mut self, check: u32) -> Error {
+        self.0.failed_check = Some(check);
         self
     }
 
@@ -204,6 +235,7 @@ impl Error {
     pub fn again(&self) -> Error {
         let mut error = Error::new(self.0.kind, self.to_string());
         error.0.revision = self.0.revision;
+        error.0.failed_check = self.0.failed_check;
         error.0.log_time_ms = self.0.log_time_ms;
         error.0.unreadable = self.0.unreadable;
         error
@@ -227,6 +259,11 @@ impl Error {
     /// The key's current revision, for `Conflict`.
     pub fn revision(&self) -> Option<Revision> {
         self.0.revision
+    }
+
+    /// The index of the check that failed, for the `Conflict` of a commit.
+    pub fn failed_check(&self) -> Option<usize> {
+        self.0.failed_check.map(|check| check as usize)
     }
 
     /// The log time of the partition, in milliseconds since 1970, if the command was refused for its deadline alone and

@@ -23,6 +23,12 @@ pub enum Bug {
     BlindCommands,
     /// A replica writes down another identity than its own.
     WrongIdentity,
+    /// A participant of a transaction does not lock the keys and ranges that it only checks.
+    NoReadLock,
+    /// The home partition of a transaction does not store its commit records.
+    LostDecision,
+    /// Reads do not wait for write locks.
+    IgnoredLock,
 }
 
 /// Whether that bug is planted.

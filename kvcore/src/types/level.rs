@@ -12,8 +12,12 @@ pub const MANY_SESSIONS: FeatureLevel = 1;
 
 /// The metadata holds users, roles and tokens.
 pub const ACCESS_CONTROL: FeatureLevel = 2;
+
+/// Partitions log transactions and increments.
+pub const TRANSACTIONS: FeatureLevel = 3;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = ACCESS_CONTROL;
+pub const SUPPORTED: FeatureLevel = TRANSACTIONS;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

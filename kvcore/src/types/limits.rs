@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::command::Change;
 use super::error::{Error, Kind, Result};
+use super::transaction::{Check, Part};
 
 /// Maximum key size in bytes. A key has at least one byte.
 pub const KEY_BYTES: usize = 16 * 1024;
@@ -15,6 +16,10 @@ pub const BATCH_BYTES: usize = 16 * 1024 * 1024;
 pub const BATCH_OPERATIONS: usize = 10_000;
 /// Maximum keys per multi-key read.
 pub const READ_KEYS: usize = 10_000;
+/// Maximum ranges that a transaction checks.
+pub const TRANSACTION_RANGES: usize = 256;
+/// Maximum bytes of prepared transactions per partition, plus one transaction. Further ones wait.
+pub const PREPARED_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum response size of a multi-key read, in bytes.
 pub const ANSWER_BYTES: usize = 256 * 1024 * 1024;
 /// Maximum size of a scan page in bytes, unless its first pair alone is larger.
@@ -137,6 +142,59 @@ impl Limits {
         }
         keys.iter().try_for_each(|key| self.check_key(key))
     }
+
+    /// Checks a prefix, which may be empty.
+    pub(crate) fn check_prefix(&self, prefix: &[u8]) -> Result<()> {
+        too_large("prefix is too large", prefix.len(), self.key_bytes)
+    }
+
+    /// Checks the bounds of a range. The bound just after a key has one byte more than the key.
+    pub(crate) fn check_range(&self, start: &[u8], end: Option<&[u8]>) -> Result<()> {
+        let bytes = start.len().max(end.map_or(0, <[u8]>::len));
+        too_large("range bound is too large", bytes, self.key_bytes + 1)
+    }
+
+    /// Checks the keys, values, counts and total size of a transaction.
+    pub(crate) fn check_transaction(&self, part: &Part) -> Result<()> {
+        let mut ranges = 0;
+        for (_, check) in &part.checks {
+            match check {
+                Check::Revision { key, .. } => self.check_key(key)?,
+                Check::Range { start, end } => {
+                    self.check_range(start, end.as_deref())?;
+                    ranges += 1;
+                }
+            }
+        }
+        check_transaction_ranges(ranges)?;
+        check_transaction_reads(part.checks.len() - ranges, 0)?;
+        check_transaction_writes(part.writes.len(), part.weight())?;
+        self.check_changes(&part.writes)
+    }
+}
+
+/// Checks how many keys a transaction reads or checks, and the bytes that it has read.
+pub(crate) fn check_transaction_reads(keys: usize, bytes: usize) -> Result<()> {
+    too_many("transaction reads too many keys; split it, or limit its scans", keys, READ_KEYS)?;
+    too_large("transaction reads too much data; split it", bytes, ANSWER_BYTES)
+}
+
+/// Checks how many ranges a transaction checks.
+pub(crate) fn check_transaction_ranges(ranges: usize) -> Result<()> {
+    too_many("transaction reads too many ranges; split it", ranges, TRANSACTION_RANGES)
+}
+
+/// Checks how many writes a transaction has, and its size.
+pub(crate) fn check_transaction_writes(writes: usize, bytes: usize) -> Result<()> {
+    too_many("transaction has too many writes; split it", writes, BATCH_OPERATIONS)?;
+    too_large("transaction is too large; split it", bytes, BATCH_BYTES)
+}
+
+fn too_many(what: &'static str, count: usize, limit: usize) -> Result<()> {
+    if count > limit {
+        return Err(Error::new(Kind::TooLarge, what).with("count", count).with("limit", limit));
+    }
+    Ok(())
 }
 
 fn too_large(what: &'static str, bytes: usize, limit: usize) -> Result<()> {

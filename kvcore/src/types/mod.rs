@@ -2,6 +2,7 @@
 //!
 //! - [`ids`] and [`token`]: identifiers and the token space.
 //! - [`command`] and [`consistency`]: writes and read consistency levels.
+//! - [`transaction`]: checks, and the steps of two-phase commit.
 //! - [`error`]: the error type.
 //! - [`config`], [`limits`], [`budget`] and `level`: options, limits, memory quotas and feature
 //!   levels.
@@ -27,6 +28,7 @@ pub mod limits;
 pub(crate) mod log_limit;
 pub(crate) mod os;
 pub mod token;
+pub mod transaction;
 
 pub use budget::{Budget, Room};
 pub use clock::{Clock, Entropy, Seam};

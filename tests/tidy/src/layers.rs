@@ -27,6 +27,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
         &[
             "storage",
             "host",
+            "outbox",
             "context",
             "health",
             "replicas rebalance",

@@ -6,7 +6,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -17,6 +16,7 @@ use super::bootstrap::{Seeker, found};
 use super::incarnation::{self, OldCopy};
 use super::listen::{Listening, listen};
 use super::readiness::Readiness;
+use super::storage::{abandon, close, mend, release};
 use super::{readiness, removal};
 use crate::metadata::{Metadata, MetadataOptions};
 use crate::node::admin::access;
@@ -26,6 +26,7 @@ use crate::node::host::Host;
 use crate::node::rebalance::{catch_up, executor, scheduler};
 use crate::node::replicas::{log_compaction, quiescence, reconciler};
 use crate::node::service::dispatch::Handlers;
+use crate::node::service::transactions::resolver;
 use crate::node::storage::Storage;
 use crate::node::storage::corruption::Damage;
 use crate::node::storage::directory::Directory;
@@ -36,11 +37,6 @@ use crate::rpc::{Caller, Monitored, Origin, Peer, Pool};
 use crate::types::config::NodeOptions;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result, Seam};
 use crate::wal::Tag;
-
-/// How long a stopping node waits for what still uses its state.
-const RELEASE: Duration = Duration::from_secs(5);
-/// How often a stopping node looks whether its state is still in use.
-const LOOK: Duration = Duration::from_millis(20);
 
 /// A running node. Must be stopped on the runtime it was started on; dropping it without that ends
 /// its tasks but does not wait for them.
@@ -128,6 +124,7 @@ impl Node {
         tasks.spawn(check_quorum::run(core.clone()));
         tasks.spawn(catch_up::run(core.clone()));
         tasks.spawn(access::run(core.clone()));
+        tasks.spawn(resolver::run(core.clone()));
         tasks.spawn(report::run(core.clone()));
         tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()));
         tasks.spawn(incarnation::run(core.clone()));
@@ -252,8 +249,12 @@ impl Ground {
                 self.seeker().check(place.cluster).await?;
                 let directory = self.directory.as_deref();
                 directory.map_or(Ok(()), Storage::check)?;
-                self.record_tls().await?;
-                (place, self.open().await?)
+                // After opening, which makes room on a full disk.
+                let storage = self.open().await?;
+                match self.record_tls().await {
+                    Ok(()) => (place, storage),
+                    Err(error) => return Err(abandon(Arc::new(storage), error).await),
+                }
             }
             None => self.settle(deadline).await?,
         };
@@ -447,50 +448,8 @@ impl Ground {
             departed: watch::Sender::new(None),
             metadata,
             host,
+            outbox: Default::default(),
         });
         Ok((core, keeper))
     }
-}
-
-/// Opens anew what has failed, before anything runs on it.
-async fn mend(storage: &Arc<Storage>, damage: &Arc<Damage>) -> Result<()> {
-    let (storage, damage) = (storage.clone(), damage.clone());
-    let mended = tokio::task::spawn_blocking(move || {
-        storage.reopen(|group, replica, error| damage.salvaged(group, replica, error))
-    });
-    mended
-        .await
-        .map_err(|error| Error::internal("opening storage was interrupted").because(error))?
-}
-
-async fn close(storage: Arc<Storage>) -> Result<()> {
-    let closed = tokio::task::spawn_blocking(move || storage.close()).await;
-    closed.map_err(|error| Error::internal("closing storage was interrupted").because(error))?
-}
-
-/// Waits until requests and replicas that are ending have let go of the state, and closes it.
-async fn release(storage: Arc<Storage>) -> Result<()> {
-    let engine = storage.engine();
-    drop(storage);
-    let deadline = Instant::now() + RELEASE;
-    while Arc::strong_count(&engine) > 1 {
-        if Instant::now() >= deadline {
-            return Err(Error::internal(
-                "cannot close the storage engine because it is still in use",
-            )
-            .with("holders", Arc::strong_count(&engine) - 1)
-            .with("waited_ms", RELEASE.as_millis()));
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    let dropped = tokio::task::spawn_blocking(move || drop(engine)).await;
-    dropped.map_err(|error| Error::internal("closing storage was interrupted").because(error))
-}
-
-/// Closes what was opened for a node that does not come to be; the reason for that stays the error.
-async fn abandon(storage: Arc<Storage>, error: Error) -> Error {
-    if let Err(second) = close(storage).await {
-        tracing::warn!(error = %second, "storage did not close cleanly");
-    }
-    error
 }

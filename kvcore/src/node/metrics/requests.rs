@@ -13,8 +13,21 @@ use crate::rpc::message::request::Body;
 use crate::types::Kind;
 use crate::types::log_limit::LogLimit;
 
-const OPERATIONS: [&str; 9] =
-    ["get", "put", "batch", "delete", "get_many", "scan", "routes", "status", "admin"];
+const OPERATIONS: [&str; 13] = [
+    "get",
+    "put",
+    "batch",
+    "delete",
+    "get_many",
+    "scan",
+    "commit",
+    "increment",
+    "count",
+    "reserve",
+    "routes",
+    "status",
+    "admin",
+];
 const BUCKETS: [f64; 16] = [
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
@@ -104,7 +117,8 @@ impl Requests {
             Body::Execute(execute) => match &execute.operation {
                 Some(Operation::Batch(batch)) => batch.changes.len(),
                 Some(Operation::GetMany(many)) => many.keys.len(),
-                Some(Operation::Scan(_)) => 0,
+                Some(Operation::Commit(commit)) => commit.checks.len() + commit.writes.len(),
+                Some(Operation::Scan(_) | Operation::Reserve(_)) => 0,
                 _ => 1,
             },
             _ => 0,

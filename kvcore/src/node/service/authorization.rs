@@ -7,9 +7,12 @@ use crate::client::behind;
 use crate::metadata::{Rights, State};
 use crate::node::admin::access;
 use crate::node::context::Core;
+use crate::rpc::convert;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::request::Body;
+use crate::rpc::message::{Commit, Execute};
 use crate::types::access::{Permission, Principal, ROOT_USER};
+use crate::types::transaction::Access;
 use crate::types::{Error, Kind, Result};
 
 /// Who may make a request.
@@ -38,16 +41,23 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
         Body::Ping(_) => (Class::Node, "ping"),
         Body::Propose(_) | Body::PrepareLevel(_) | Body::SyncAccess(_) => (Class::Node, "metadata"),
         Body::Execute(execute) if execute.hops > 0 => (Class::Node, "forward"),
+        Body::Execute(Execute { operation: Some(Operation::Participate(_)), .. }) => {
+            (Class::Node, "transaction")
+        }
         Body::Execute(execute) => (
             Class::User,
-            match execute.operation {
+            match &execute.operation {
                 Some(Operation::Get(_)) => "get",
                 Some(Operation::GetMany(_)) => "get_many",
+                Some(Operation::Scan(scan)) if scan.count_only => "count",
                 Some(Operation::Scan(_)) => "scan",
                 Some(Operation::Put(_)) => "put",
                 Some(Operation::Delete(_)) => "delete",
                 Some(Operation::Batch(_)) => "batch",
-                None => "unknown",
+                Some(Operation::Increment(_)) => "increment",
+                Some(Operation::Commit(_)) => "commit",
+                Some(Operation::Reserve(_)) => "reserve",
+                Some(Operation::Participate(_)) | None => "unknown",
             },
         ),
         Body::Route(_) => (Class::User, "routes"),
@@ -100,6 +110,23 @@ fn check(rights: &Rights<'_>, request: &Body) -> Result<()> {
             ),
         )),
     };
+    let readable = |start: &[u8], end: Option<&[u8]>| match rights
+        .prefixes(Permission::Read)
+        .any(|prefix| contains(prefix, start, end))
+    {
+        true => Ok(()),
+        false => Err(Error::new(
+            Kind::PermissionDenied,
+            "no read permission on the whole range; scan within one granted prefix",
+        )),
+    };
+    let transaction = |commit: &Commit| {
+        convert::part_of(commit)?.accesses().try_for_each(|access| match access {
+            Access::Read(key) => covered(Permission::Read, key),
+            Access::Write(key) => covered(Permission::Write, key),
+            Access::Range(start, end) => readable(start, end),
+        })
+    };
     match &execute.operation {
         Some(Operation::Get(get)) => covered(Permission::Read, &get.key),
         Some(Operation::GetMany(many)) => {
@@ -114,16 +141,15 @@ fn check(rights: &Rights<'_>, request: &Body) -> Result<()> {
         Some(Operation::Batch(batch)) => {
             batch.changes.iter().try_for_each(|change| covered(Permission::Write, &change.key))
         }
-        Some(Operation::Scan(scan)) => match rights
-            .prefixes(Permission::Read)
-            .any(|prefix| contains(prefix, &scan.start, scan.end.as_deref()))
-        {
-            true => Ok(()),
-            false => Err(Error::new(
-                Kind::PermissionDenied,
-                "no read permission on the whole range; scan within one granted prefix",
-            )),
-        },
+        Some(Operation::Scan(scan)) => readable(&scan.start, scan.end.as_deref()),
+        // The result reveals the value.
+        Some(Operation::Increment(increment)) => {
+            covered(Permission::Read, &increment.key)?;
+            covered(Permission::Write, &increment.key)
+        }
+        Some(Operation::Commit(commit)) => transaction(commit),
+        Some(Operation::Reserve(reserve)) => reserve.commit.iter().try_for_each(transaction),
+        Some(Operation::Participate(_)) => Err(node_only()),
         None => {
             Err(Error::new(Kind::Unsupported, "this node does not know the operation; upgrade it"))
         }

@@ -16,6 +16,7 @@ use super::response_quota::Meter;
 use crate::client::{Attempt, Client, Found, Pair, Query, Scan, Way, behind};
 use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
+use crate::types::transaction::Part;
 use crate::types::{
     Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Result, Seam,
     SessionId, limits,
@@ -77,13 +78,17 @@ impl Front {
             .clone()
     }
 
-    fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
-        let query = query(request, call.left())?;
-        let place = Arc::clone(&self.scans).try_acquire_owned().map_err(|_| {
+    fn admit_scan(&self) -> Result<OwnedSemaphorePermit> {
+        Arc::clone(&self.scans).try_acquire_owned().map_err(|_| {
             self.handler.count_rejection();
             Error::new(Kind::Overloaded, "too many scans are open; close some or retry later")
                 .with("limit", SCANS)
-        })?;
+        })
+    }
+
+    fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
+        let query = query(request, call.left())?;
+        let place = self.admit_scan()?;
         let (client, meter) = self.metered(call, usize::MAX);
         let asked = query.freshness.consistency;
         let range = message::Scan {
@@ -207,6 +212,24 @@ fn problem(error: &Error) -> message::Problem {
     }
 }
 
+fn change(change: message::BatchChange) -> Change {
+    message::Change { key: change.key, value: change.value }.into()
+}
+
+fn write_result(outcome: Result<Outcome>) -> message::BatchResult {
+    let result = match outcome {
+        Ok(Outcome::Put { revision }) => {
+            batch_result::Result::Put(message::PutResponse { revision })
+        }
+        Ok(Outcome::Deleted { existed }) => {
+            batch_result::Result::Delete(message::DeleteResponse { existed })
+        }
+        Ok(_) => batch_result::Result::Problem(problem(&unexpected())),
+        Err(error) => batch_result::Result::Problem(problem(&error)),
+    };
+    message::BatchResult { result: Some(result) }
+}
+
 fn attempt(attempt: message::Attempt) -> Attempt {
     Attempt {
         session: SessionId(attempt.session),
@@ -303,26 +326,69 @@ impl rpc::Front for Front {
     fn batch(&self, request: message::BatchRequest, call: Call) -> Reply<message::BatchResponse> {
         let client = self.writer(&call.origin);
         async move {
-            let changes = request.changes.into_iter().map(|change| match change {
-                message::BatchChange { key, value: Some(value) } => Change::Put { key, value },
-                message::BatchChange { key, value: None } => Change::Delete { key },
-            });
-            let numbered = request.attempt.map(attempt);
-            let outcomes = client.batch_as(numbered, changes.collect(), call.left()).await?;
-            let results = outcomes.into_iter().map(|outcome| {
-                let result = match outcome {
-                    Ok(Outcome::Put { revision }) => {
-                        batch_result::Result::Put(message::PutResponse { revision })
-                    }
-                    Ok(Outcome::Deleted { existed }) => {
-                        batch_result::Result::Delete(message::DeleteResponse { existed })
-                    }
-                    Ok(_) => batch_result::Result::Problem(problem(&unexpected())),
-                    Err(error) => batch_result::Result::Problem(problem(&error)),
-                };
-                message::BatchResult { result: Some(result) }
-            });
-            Ok(message::BatchResponse { results: results.collect() })
+            let changes = request.changes.into_iter().map(change).collect();
+            let outcomes =
+                client.batch_as(request.attempt.map(attempt), changes, call.left()).await?;
+            Ok(message::BatchResponse { results: outcomes.into_iter().map(write_result).collect() })
+        }
+        .boxed()
+    }
+
+    fn commit(
+        &self,
+        request: message::CommitRequest,
+        call: Call,
+    ) -> Reply<message::CommitResponse> {
+        let client = self.writer(&call.origin);
+        async move {
+            let writes = request.writes.into_iter().map(change).collect();
+            let part = Part::new(convert::checks(&request.checks)?, writes);
+            let outcomes =
+                client.commit(request.attempt.map(attempt), part, None, call.left()).await?;
+            Ok(message::CommitResponse {
+                results: outcomes.into_iter().map(Ok).map(write_result).collect(),
+            })
+        }
+        .boxed()
+    }
+
+    fn increment(
+        &self,
+        request: message::IncrementRequest,
+        call: Call,
+    ) -> Reply<message::IncrementResponse> {
+        let client = self.writer(&call.origin);
+        async move {
+            let (numbered, by) = (request.attempt.map(attempt), request.by.unwrap_or(1));
+            let (value, revision) =
+                client.increment(numbered, request.key, by, call.left()).await?;
+            Ok(message::IncrementResponse { value, revision })
+        }
+        .boxed()
+    }
+
+    fn count(&self, request: message::CountRequest, call: Call) -> Reply<message::CountResponse> {
+        let client = self.writer(&call.origin);
+        async move {
+            let freshness = freshness(request.consistency, request.nearest)?;
+            Ok(message::CountResponse {
+                count: client.count(request.prefix, freshness, call.left()).await?,
+            })
+        }
+        .boxed()
+    }
+
+    fn delete_prefix(
+        &self,
+        request: message::DeletePrefixRequest,
+        call: Call,
+    ) -> Reply<message::DeletePrefixResponse> {
+        let (client, place) = (self.writer(&call.origin), self.admit_scan());
+        async move {
+            let _place = place?;
+            let deleted =
+                client.delete_prefix(request.prefix, request.allow_all, call.left()).await?;
+            Ok(message::DeletePrefixResponse { deleted })
         }
         .boxed()
     }

@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::transactions::{coordinator, participant};
+use crate::node::admin::access;
 use crate::node::context::Core;
 use crate::partition::{Moment, Replica, Span, Value};
 use crate::placement::Assignment;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed, reply, request};
+use crate::types::transaction::{Access, Part};
 use crate::types::{
-    Command, Consistency, Error, Freshness, Kind, Limits, NodeId, PartitionId, Result, Room, Token,
-    limits,
+    Change, Command, Consistency, Error, Freshness, Kind, Limits, NodeId, PartitionId, Result,
+    Room, Token, level, limits,
 };
 
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
@@ -37,8 +40,33 @@ pub(crate) fn weight(execute: &message::Execute) -> usize {
         }
         Some(execute::Operation::GetMany(many)) => many.keys.iter().map(|key| 64 + key.len()).sum(),
         Some(execute::Operation::Scan(scan)) => scan.bytes.min(limits::PAGE_BYTES as u32) as usize,
+        Some(execute::Operation::Increment(increment)) => increment.key.len(),
+        Some(
+            execute::Operation::Commit(commit)
+            | execute::Operation::Reserve(message::Reserve { commit: Some(commit), .. }),
+        ) => convert::part_of(commit).map_or(0, |part| part.weight()),
+        Some(execute::Operation::Participate(step)) => step.mutation.len(),
         _ => 0,
     }
+}
+
+/// Admits a partition's part of a transaction, which may add to the state.
+pub(super) fn admit_part(core: &Core, part: &Part) -> Result<Option<Room>> {
+    let removes = part.writes.iter().all(|write| matches!(write, Change::Delete { .. }));
+    core.space.admit(removes)?;
+    if removes {
+        Ok(None)
+    } else {
+        core.storage.admit(part.weight() + (1 + part.writes.len()) * RECORD)
+    }
+}
+
+/// The single keys that a part reads or writes.
+pub(super) fn keys(part: &Part) -> impl Iterator<Item = &[u8]> {
+    part.accesses().filter_map(|access| match access {
+        Access::Read(key) | Access::Write(key) => Some(key),
+        Access::Range(..) => None,
+    })
 }
 
 /// About what a write adds to the state at most, in bytes: a record for each key, and one for the answer.
@@ -95,6 +123,29 @@ fn partition_of(
         Some(execute::Operation::Scan(scan)) => {
             named(partitions, scan.partition, std::iter::empty())
         }
+        Some(execute::Operation::Increment(increment)) => {
+            limits.check_key(&increment.key)?;
+            Ok(of(&increment.key))
+        }
+        Some(execute::Operation::Commit(commit)) => {
+            let part = convert::part_of(commit)?;
+            limits.check_transaction(&part)?;
+            if part.accesses().next().is_none() {
+                return Err(Error::new(
+                    Kind::InvalidArgument,
+                    "the commit has no checks and no writes",
+                ));
+            }
+            Ok(part.home(partitions))
+        }
+        Some(execute::Operation::Reserve(reserve)) => {
+            let part = convert::part_of(convert::required(reserve.commit.as_ref(), "commit")?)?;
+            limits.check_transaction(&part)?;
+            named(partitions, reserve.partition, keys(&part))
+        }
+        Some(execute::Operation::Participate(step)) => {
+            named(partitions, step.partition, std::iter::empty())
+        }
         None => Err(Error::new(
             Kind::Unsupported,
             "this version does not support the operation; upgrade the node",
@@ -103,7 +154,7 @@ fn partition_of(
 }
 
 /// The partition that a request names, if all its keys are of that one.
-fn named<'a>(
+pub(super) fn named<'a>(
     partitions: u16,
     partition: u32,
     mut keys: impl Iterator<Item = &'a [u8]>,
@@ -144,7 +195,7 @@ pub(crate) async fn run(
     if let Some(replica) = replica.as_ref().filter(able) {
         let done = match freshness {
             Some(freshness) => read(core, replica, &execute, freshness, &room).await,
-            None => return write(core, replica, execute, room).await,
+            None => return write(core, replica, execute, room, timeout).await,
         };
         match done {
             // Somebody else may be able to.
@@ -247,9 +298,21 @@ async fn write(
     replica: &Replica,
     execute: message::Execute,
     room: Room,
+    timeout: Duration,
 ) -> Result<message::Executed> {
     // A delete makes room.
     let removes = match &execute.operation {
+        Some(
+            execute::Operation::Commit(_)
+            | execute::Operation::Reserve(_)
+            | execute::Operation::Participate(_),
+        ) => {
+            return Box::pin(transact(core, replica, execute, room, timeout)).await;
+        }
+        Some(execute::Operation::Increment(_)) => {
+            Box::pin(require_transactions(core, replica, "increment")).await?;
+            false
+        }
         Some(execute::Operation::Delete(_)) => true,
         Some(execute::Operation::Batch(batch)) => {
             batch.changes.iter().all(|change| change.value.is_none())
@@ -261,8 +324,49 @@ async fn write(
     let held = Box::new((room, admitted));
     let mut command = Command::try_from(execute)?;
     command.mutation = command.mutation.detached();
-    let outcome = replica.write(command, held).await?;
+    let outcome = replica.write_in_turn(command, held, timeout).await?;
     convert::executed(outcome, core.state().epoch())
+}
+
+/// Runs an operation of a transaction, as the leader.
+async fn transact(
+    core: &Core,
+    replica: &Replica,
+    execute: message::Execute,
+    room: Room,
+    timeout: Duration,
+) -> Result<message::Executed> {
+    let result = match execute.operation {
+        Some(execute::Operation::Participate(step)) => {
+            Some(participant::serve(core, replica, step, room).await?)
+        }
+        Some(execute::Operation::Reserve(reserve)) => {
+            let commit = convert::required(reserve.commit, "commit")?;
+            let priority = convert::required(commit.priority, "priority")?.into();
+            let footprint = convert::part_of(&commit)?.accesses().collect();
+            replica.reserve(priority, footprint, timeout / 2).await;
+            None
+        }
+        _ => {
+            require_transactions(core, replica, "a transaction").await?;
+            let mut command = Command::try_from(execute)?;
+            command.mutation = command.mutation.detached();
+            let outcome = coordinator::commit(core, replica, command, room, timeout).await?;
+            return convert::executed(outcome, core.state().epoch());
+        }
+    };
+    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+}
+
+/// Checks that the cluster has reached the feature level of transactions.
+async fn require_transactions(core: &Core, replica: &Replica, feature: &str) -> Result<()> {
+    if core.state().level < level::TRANSACTIONS {
+        // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
+        drop(access::sync(core).await);
+    }
+    let current = core.state().level;
+    replica.raise_level(current);
+    level::require(current, level::TRANSACTIONS, feature)
 }
 
 /// Reads, from any replica that can prove to be as fresh as wanted.
@@ -291,7 +395,7 @@ async fn find(
             Ok(executed::Result::Value(value(found, how)))
         }
         Some(execute::Operation::GetMany(many)) => {
-            let (moment, how) = replica.moment(wanted).await?;
+            let (moment, how) = replica.moment(&many.keys, wanted).await?;
             // The keys are slices of the packet they came in; they go with it.
             let keys = many.keys.clone();
             let values = core.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
@@ -307,8 +411,11 @@ async fn find(
                 pairs: (scan.pairs as usize).clamp(1, limits::PAGE_PAIRS),
                 bytes: (scan.bytes as usize).min(limits::PAGE_BYTES),
             };
-            let (asked, (moment, how)) = (span.bytes, replica.moment(wanted).await?);
-            let (pairs, more) = core.host.reads.scans.read(move || moment.page(&span)).await?;
+            let (asked, (moment, how)) =
+                (span.bytes, replica.moment_for_page(&span, wanted).await?);
+            let (mut pairs, more) = core.host.reads.scans.read(move || moment.page(&span)).await?;
+            let skipped = if scan.count_only { pairs.len().saturating_sub(1) } else { 0 };
+            pairs.drain(..skipped);
             // A first pair that is larger than what was asked for has not been weighed yet.
             let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
             room.grow(bytes.saturating_sub(asked))?;
@@ -319,7 +426,12 @@ async fn find(
                 left_out: u32::try_from(pair.left_out).unwrap_or(u32::MAX),
             });
             let consistency = Some(how.number());
-            Ok(executed::Result::Page(message::Page { pairs: pairs.collect(), more, consistency }))
+            Ok(executed::Result::Page(message::Page {
+                pairs: pairs.collect(),
+                more,
+                consistency,
+                skipped: skipped as u32,
+            }))
         }
         _ => Err(Error::internal("the operation is not a read")),
     }

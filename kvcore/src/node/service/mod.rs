@@ -2,6 +2,7 @@
 //!
 //! - `dispatch` receives requests from links and from the in-process client.
 //! - `kv` executes or forwards key-value requests.
+//! - `transactions` runs two-phase commit.
 //! - `gateway` serves the public gRPC API.
 //! - `response_quota` accounts for the memory of its responses.
 
@@ -12,3 +13,4 @@ pub(super) mod gateway;
 mod join;
 pub(super) mod kv;
 pub(super) mod response_quota;
+pub(super) mod transactions;

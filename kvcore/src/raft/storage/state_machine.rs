@@ -282,14 +282,16 @@ impl StateMachine {
         });
         let imported = imported.await;
         imported.map_err(|error| self.blame(error))?;
-        generation.replaced();
         match Arc::into_inner(staged) {
             Some(staged) => self.parts.staging.flush_later(staged),
             None => {
                 return Err(Error::internal("a snapshot is in use although it is installed"));
             }
         }
-        blocking_in_place(|| self.load())
+        blocking_in_place(|| self.load())?;
+        // Only now: readers also consult what was just loaded.
+        generation.replaced();
+        Ok(())
     }
 
     /// A consistent view of the whole group, with the position it is of.

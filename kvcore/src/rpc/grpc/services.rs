@@ -73,6 +73,38 @@ impl Kv for Plain {
         answer(self.0.batch(request, call).await)
     }
 
+    async fn commit(
+        &self,
+        request: Request<message::CommitRequest>,
+    ) -> Result<Response<message::CommitResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.commit(request, call).await)
+    }
+
+    async fn increment(
+        &self,
+        request: Request<message::IncrementRequest>,
+    ) -> Result<Response<message::IncrementResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.increment(request, call).await)
+    }
+
+    async fn count(
+        &self,
+        request: Request<message::CountRequest>,
+    ) -> Result<Response<message::CountResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.count(request, call).await)
+    }
+
+    async fn delete_prefix(
+        &self,
+        request: Request<message::DeletePrefixRequest>,
+    ) -> Result<Response<message::DeletePrefixResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.delete_prefix(request, call).await)
+    }
+
     async fn scan(
         &self,
         request: Request<message::ScanRequest>,

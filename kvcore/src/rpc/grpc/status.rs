@@ -21,6 +21,9 @@ pub(super) fn status(error: &Error) -> Status {
     if let Some(revision) = error.revision() {
         metadata.insert("revision".to_owned(), revision.to_string());
     }
+    if let Some(check) = error.failed_check() {
+        metadata.insert("check".to_owned(), check.to_string());
+    }
     if let Some(log_time_ms) = error.log_time_ms() {
         metadata.insert("log_time_ms".to_owned(), log_time_ms.to_string());
     }

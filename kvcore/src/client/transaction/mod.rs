@@ -1,0 +1,312 @@
+//! Optimistic transactions: reads and writes are collected in a `buffer` and sent as one `commit`.
+//!
+//! An attempt takes no locks, so a client that dies leaves none. After repeated conflicts it reserves its keys at their
+//! leaders, which lets large and slow transactions finish among small ones.
+
+mod buffer;
+mod commit;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use self::buffer::{Buffer, Range, Read};
+use self::commit::{naming, nothing_applied};
+use super::operations::Client;
+use super::retry::LONGEST;
+use super::scan::{Query, Scan, just_behind};
+use crate::rpc::{convert, message};
+use crate::types::transaction::{Check, Part, Priority};
+use crate::types::{Error, Freshness, Kind, PartitionId, Result, limits};
+
+/// The conflict from which a transaction reserves its keys.
+const RESERVE_AFTER: u32 = 2;
+/// The timeouts of a reservation request, which waits for its turn, and of a release.
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(1);
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
+/// Partitions that are asked at once.
+const AT_ONCE: usize = 64;
+/// A retry with less time than this would probably end with an unknown outcome.
+const LEAST_FOR_RETRY: Duration = Duration::from_millis(50);
+/// Up to this many bytes, reading the keys again is cheaper than a commit.
+const REREAD_BYTES: usize = 1024 * 1024;
+
+/// One attempt of a transaction. Cheap to clone; clones share the attempt.
+#[derive(Clone)]
+pub struct Transaction {
+    client: Client,
+    timeout: Duration,
+    deadline: Instant,
+    priority: Priority,
+    /// The conflicts of earlier attempts, and the last of them.
+    conflicts: u32,
+    last_conflict: Option<Arc<Error>>,
+    reserved: BTreeSet<PartitionId>,
+    /// `None` once the attempt has ended.
+    state: Arc<Mutex<Option<State>>>,
+}
+
+#[derive(Default)]
+struct State {
+    buffer: Buffer,
+    /// A write that was refused. The others must not commit without it.
+    refused: Option<Error>,
+}
+
+fn ended() -> Error {
+    Error::new(Kind::Closed, "the transaction has ended; use it only inside its function")
+}
+
+impl Client {
+    /// Starts a transaction. The timeout covers all its attempts.
+    pub fn begin_transaction(&self, timeout: Duration) -> Transaction {
+        let (began_ms, nonce) = (self.seam.clock.wall_ms(), self.seam.entropy.next_u64());
+        Transaction {
+            client: self.clone(),
+            timeout,
+            deadline: Instant::now() + timeout.min(LONGEST),
+            priority: Priority { began_ms, nonce },
+            conflicts: 0,
+            last_conflict: None,
+            reserved: BTreeSet::new(),
+            state: Arc::new(Mutex::new(Some(State::default()))),
+        }
+    }
+}
+
+impl Transaction {
+    fn with<T>(&self, action: impl FnOnce(&mut Buffer) -> Result<T>) -> Result<T> {
+        action(&mut self.state.lock().as_mut().ok_or_else(ended)?.buffer)
+    }
+
+    /// The time until the deadline, if there is any.
+    fn left(&self) -> Result<Duration> {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() { Err(self.timed_out()) } else { Ok(left) }
+    }
+
+    fn timed_out(&self) -> Error {
+        let error = match &self.last_conflict {
+            Some(conflict) => Error::new(
+                Kind::Conflict,
+                "the transaction conflicted until its timeout and applied nothing; retry, or raise the timeout",
+            )
+            .with("conflicts", self.conflicts)
+            .because(conflict.clone()),
+            None => Error::new(
+                Kind::Unavailable,
+                "the transaction timed out before its commit and applied nothing; retry, or raise the timeout",
+            ),
+        };
+        error.with("timeout_ms", self.timeout.as_millis())
+    }
+
+    /// The values of keys, in order.
+    ///
+    /// # Errors
+    /// `Closed` after the attempt has ended; `TooLarge`; as [`Client::get`], with `Unavailable` for `Timeout`.
+    pub async fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
+        self.client.limits.check_keys(keys)?;
+        let unknown: BTreeSet<Bytes> = self.with(|buffer| {
+            Ok(keys.iter().filter(|key| buffer.lookup(key).is_none()).cloned().collect())
+        })?;
+        let unknown = Vec::from_iter(unknown);
+        let reads = self.read(&unknown).await?;
+        self.with(|buffer| {
+            buffer.record(unknown.into_iter().zip(reads).collect())?;
+            Ok(keys.iter().map(|key| buffer.lookup(key).flatten()).collect())
+        })
+    }
+
+    async fn read(&self, keys: &[Bytes]) -> Result<Vec<Read>> {
+        let (client, linearizable) = (&self.client, Freshness::default());
+        let found = match keys {
+            [] => return Ok(Vec::new()),
+            [key] => vec![client.get(key.clone(), linearizable, self.left()?).await],
+            _ => {
+                let found = client.get_many(keys.to_vec(), linearizable, self.left()?).await;
+                found.map_err(nothing_applied)?
+            }
+        };
+        found.into_iter().map(|found| Ok(found.map_err(nothing_applied)?.value)).collect()
+    }
+
+    /// The pairs of a range. Only the part of the range that the result depends on is checked at commit.
+    ///
+    /// # Errors
+    /// As [`get_many`](Transaction::get_many).
+    pub async fn scan(&self, query: Query) -> Result<Vec<(Bytes, Bytes)>> {
+        self.client.limits.check_range(&query.start, query.end.as_deref())?;
+        let limit = query.limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
+        let (mut rest, mut found) = ((query.start, query.end), Vec::new());
+        self.with(|_| Ok(()))?;
+        while found.len() < limit && rest.1.as_ref().is_none_or(|end| rest.0 < *end) {
+            let deleted = self.with(|buffer| Ok(buffer.deleted_in(&rest)))?;
+            let wanted = (limit - found.len()).saturating_add(deleted);
+            let pairs = self.fetch(&rest, query.reverse, wanted).await?;
+            let last = pairs.last().filter(|_| pairs.len() == wanted).map(|(key, _)| key.clone());
+            let scanned = match last {
+                None => std::mem::replace(&mut rest, (Bytes::new(), Some(Bytes::new()))),
+                Some(last) if query.reverse => (last.clone(), rest.1.replace(last)),
+                Some(last) => {
+                    (std::mem::replace(&mut rest.0, just_behind(&last)), Some(rest.0.clone()))
+                }
+            };
+            let mut visible = self.with(|buffer| {
+                buffer.record_range(&scanned, pairs)?;
+                Ok(buffer.visible(&scanned))
+            })?;
+            if query.reverse {
+                visible.reverse();
+            }
+            found.extend(visible);
+        }
+        found.truncate(limit);
+        if query.keys_only {
+            found.iter_mut().for_each(|(_, value)| value.clear());
+        }
+        Ok(found)
+    }
+
+    /// The first `wanted` stored pairs of a range.
+    async fn fetch(
+        &self,
+        range: &Range,
+        reverse: bool,
+        wanted: usize,
+    ) -> Result<Vec<(Bytes, Read)>> {
+        let (start, end) = range.clone();
+        let (limit, timeout) = (Some(wanted.min(limits::READ_KEYS + 1) as u64), self.left()?);
+        let query = Query { start, end, reverse, limit, timeout, ..Query::default() };
+        let (mut scan, mut pairs, mut bytes) =
+            (Scan::new(self.client.clone(), query), Vec::new(), 0);
+        loop {
+            let page = tokio::time::timeout_at(self.deadline, scan.next()).await;
+            let page = page.map_err(|_| self.timed_out())?.map_err(nothing_applied)?;
+            if page.is_empty() {
+                return Ok(pairs);
+            }
+            bytes += page.iter().map(|pair| pair.key.len() + pair.value.len()).sum::<usize>();
+            pairs
+                .extend(page.into_iter().map(|pair| (pair.key, Some((pair.value, pair.revision)))));
+            limits::check_transaction_reads(pairs.len(), bytes)?;
+        }
+    }
+
+    /// Buffers a put, or without a value a delete.
+    ///
+    /// # Errors
+    /// `Closed`; `InvalidArgument` and `TooLarge`, which also fail the commit.
+    pub fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<()> {
+        let (mut state, limits) = (self.state.lock(), &self.client.limits);
+        let state = state.as_mut().ok_or_else(ended)?;
+        (limits.check_key(&key))
+            .and_then(|()| limits.check_value(value.as_deref().unwrap_or_default()))
+            .and_then(|()| state.buffer.write(key, value))
+            .inspect_err(|error| {
+                state.refused.get_or_insert_with(|| error.again());
+            })
+    }
+
+    /// Ends the attempt without a request.
+    pub fn close(&self) {
+        *self.state.lock() = None;
+    }
+
+    /// Ends the attempt at once. The future validates its reads and, with `commit`, applies its writes. After a conflict
+    /// it returns the next attempt.
+    pub fn finish(
+        &self,
+        commit: bool,
+    ) -> impl Future<Output = Result<Option<Transaction>>> + use<> {
+        let (state, mut this) = (self.state.lock().take(), self.clone());
+        async move {
+            let State { buffer, refused } = state.ok_or_else(ended)?;
+            let part = buffer.part();
+            let finished = match refused {
+                Some(refused) if commit => Err(refused),
+                _ if commit && !part.writes.is_empty() => this.commit(part.clone()).await,
+                _ => this.validate(&buffer, &part).await,
+            };
+            let finished = match finished {
+                Err(conflict) if conflict.failed_check().is_some() => {
+                    this.conflicts += 1;
+                    this.last_conflict = Some(Arc::new(conflict));
+                    if this.wait_for_retry(&part).await {
+                        this.state = Arc::new(Mutex::new(Some(State::default())));
+                        return Ok(Some(this));
+                    }
+                    Err(this.timed_out())
+                }
+                finished => finished,
+            };
+            this.reserve(&Part::default(), RELEASE_TIMEOUT).await;
+            finished.map(|()| None)
+        }
+    }
+
+    async fn commit(&self, part: Part) -> Result<()> {
+        self.client.commit(None, part, Some(self.priority), self.left()?).await.map(drop)
+    }
+
+    /// Checks that all reads held at one moment.
+    async fn validate(&self, buffer: &Buffer, part: &Part) -> Result<()> {
+        if buffer.ranges.is_empty() && buffer.reads.len() <= 1 {
+            return Ok(());
+        }
+        // A revision never recurs, so an unchanged one held all along. An absent key may have existed in between.
+        let present = buffer.ranges.is_empty() && buffer.reads.values().all(Option::is_some);
+        if !present || buffer.read_bytes > REREAD_BYTES {
+            return self.commit(Part { checks: part.checks.clone(), writes: Vec::new() }).await;
+        }
+        let again = self.read(&Vec::from_iter(buffer.reads.keys().cloned())).await?;
+        for ((index, check), read) in part.checks.iter().zip(again) {
+            let current = read.map_or(0, |(_, revision)| revision);
+            if !matches!(check, Check::Revision { revision, .. } if *revision == current) {
+                return Err(naming(Error::check_failed(*index, Some(current)), check));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the next attempt may start. False if there is no time for one.
+    async fn wait_for_retry(&mut self, part: &Part) -> bool {
+        let deadline = self.deadline;
+        let spare = || deadline.saturating_duration_since(Instant::now() + LEAST_FOR_RETRY);
+        let pause = Duration::from_micros(self.client.seam.entropy.next_u64() % 4000);
+        if spare().is_zero() {
+            return false;
+        }
+        if self.conflicts < RESERVE_AFTER || !self.reserve(part, RESERVE_TIMEOUT.min(spare())).await
+        {
+            tokio::time::sleep(pause).await;
+        }
+        !spare().is_zero()
+    }
+
+    /// Replaces the transaction's reservations by those for `part`, and waits for its turn. False if a request failed.
+    async fn reserve(&mut self, part: &Part, timeout: Duration) -> bool {
+        if self.reserved.is_empty() && part.accesses().next().is_none() {
+            return true;
+        }
+        let Ok(partitions) = self.client.partitions(timeout).await else { return false };
+        let mut parts = part.split(partitions);
+        for earlier in std::mem::replace(&mut self.reserved, parts.keys().copied().collect()) {
+            parts.entry(earlier).or_default();
+        }
+        let (client, priority) = (&self.client, self.priority);
+        let requests = stream::iter(parts).map(|(to, part)| async move {
+            let operation = Some(convert::reserve(to, &part, priority));
+            let execute = message::Execute { operation, ..message::Execute::default() };
+            client.execute(Some(to), execute, Freshness::default(), timeout).await.is_ok()
+        });
+        let all =
+            requests.buffer_unordered(AT_ONCE).fold(true, |all, ok| std::future::ready(all && ok));
+        tokio::time::timeout(timeout, all).await.unwrap_or(false)
+    }
+}

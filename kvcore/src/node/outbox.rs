@@ -1,0 +1,69 @@
+//! The steps that this node still has to send to complete transactions, queued per partition.
+//!
+//! Steps may be lost: when a queue is full, a call fails or the node stops. The resolver then derives them again from
+//! the replicated locks and commit records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::types::PartitionId;
+use crate::types::transaction::Step;
+
+/// Steps queued per partition.
+const QUEUE: usize = 16 * 1024;
+/// Steps per command.
+pub(super) const BATCH: usize = 1024;
+
+/// The queues, and the node's transaction counters.
+#[derive(Default)]
+pub(super) struct Outbox {
+    queues: Mutex<BTreeMap<PartitionId, Queue>>,
+    /// Notified when a queue becomes due.
+    pub(super) due: Notify,
+    /// Attempts coordinated here that met a lock or a reservation.
+    pub(super) contended: AtomicU64,
+    /// Overdue locks and commit records that the resolver has acted on.
+    pub(super) recoveries: AtomicU64,
+}
+
+#[derive(Default)]
+struct Queue {
+    steps: BTreeSet<Step>,
+    due: bool,
+}
+
+impl Outbox {
+    pub(super) fn push(&self, to: PartitionId, step: Step) {
+        let mut queues = self.queues.lock();
+        let queue = queues.entry(to).or_default();
+        if queue.steps.len() < QUEUE {
+            queue.steps.insert(step);
+        }
+        // Nobody waits for a `Forget`, so it is not worth a log entry of its own.
+        if !queue.due && !matches!(step, Step::Forget(..)) {
+            queue.due = true;
+            self.due.notify_one();
+        }
+    }
+
+    /// Makes all queues due.
+    pub(super) fn flush(&self) {
+        self.queues.lock().values_mut().for_each(|queue| queue.due = true);
+    }
+
+    /// Takes one batch from each due queue, except those of `busy` partitions.
+    pub(super) fn take(&self, busy: &BTreeSet<PartitionId>) -> Vec<(PartitionId, Vec<Step>)> {
+        let mut batches = Vec::new();
+        self.queues.lock().retain(|partition, queue| {
+            if queue.due && !busy.contains(partition) {
+                let steps = std::iter::from_fn(|| queue.steps.pop_first()).take(BATCH);
+                batches.push((*partition, steps.collect()));
+            }
+            !queue.steps.is_empty()
+        });
+        batches
+    }
+}

@@ -1,0 +1,262 @@
+//! Runs a commit at the leader of its home partition.
+//!
+//! The other partitions prepare first. Then one command at home checks, writes and decides, so the home partition takes
+//! no locks. That command also consults the client's session, which makes the commit apply once however often it is tried.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use tokio::time::Instant;
+
+use super::{participant, trace_step};
+use crate::node::context::Core;
+use crate::node::service::kv;
+use crate::partition::{Coordinating, Replica, TURN_WAIT};
+use crate::rpc::convert;
+use crate::types::command::Written;
+use crate::types::transaction::{AttemptId, Part, Priority, Step, Votes};
+use crate::types::{Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room, Token};
+
+/// Partitions that are asked at once.
+const AT_ONCE: usize = 64;
+/// The longest wait for a participant's vote. Other participants hold their locks meanwhile.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between attempts doubles from the first to the longest.
+const FIRST_PAUSE: Duration = Duration::from_millis(1);
+const LONGEST_PAUSE: Duration = Duration::from_millis(32);
+/// The longest wait for reservations to be released. They expire anyway.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
+
+struct Coordinator<'a> {
+    core: &'a Core,
+    replica: &'a Replica,
+    /// The client's command, with only the home partition's part.
+    command: Command,
+    others: BTreeMap<PartitionId, Part>,
+    /// The partition of each write.
+    placement: Vec<PartitionId>,
+    priority: Priority,
+    held: Arc<(Room, Option<Room>)>,
+    deadline: Instant,
+    /// The partitions at which an attempt met a lock or a reservation.
+    contended: BTreeSet<PartitionId>,
+}
+
+/// Commits a transaction, and retries while it meets locks, for up to half of the timeout.
+///
+/// # Errors
+/// `Unavailable` if a partition could not prepare; `StorageFull`, `Overloaded`, `Timeout`. Refusals are outcomes.
+pub(in crate::node::service) async fn commit(
+    core: &Core,
+    replica: &Replica,
+    mut command: Command,
+    room: Room,
+    timeout: Duration,
+) -> Result<Outcome> {
+    let Mutation::Commit { part, priority, .. } = &mut command.mutation else {
+        return Err(Error::internal("the command is not a commit"));
+    };
+    let (begun, partitions) = (Instant::now(), core.state().config.partitions);
+    let placement = part.writes.iter().map(|write| Token::of(write.key()).partition(partitions));
+    let (placement, mut others) = (placement.collect(), part.split(partitions));
+    *part = others.remove(&replica.partition()).unwrap_or_default();
+    let mut coordinator = Coordinator {
+        core,
+        replica,
+        held: Arc::new((room, kv::admit_part(core, part)?)),
+        priority: priority.unwrap_or_else(|| replica.new_priority()),
+        command,
+        others,
+        placement,
+        // Early enough to report that a vote is missing, which means that nothing was applied.
+        deadline: begun + timeout.mul_f32(0.9),
+        contended: BTreeSet::new(),
+    };
+    let mut pause = FIRST_PAUSE;
+    let outcome = loop {
+        let outcome = coordinator.attempt().await;
+        let left = (timeout / 2).saturating_sub(begun.elapsed());
+        if !matches!(outcome, Ok(Outcome::Contended)) || left.is_zero() {
+            break outcome;
+        }
+        core.outbox.contended.fetch_add(1, Ordering::Relaxed);
+        coordinator.reserve(true, left.min(2 * TURN_WAIT)).await;
+        tokio::time::sleep(pause.min(left / 4)).await;
+        pause = LONGEST_PAUSE.min(2 * pause);
+    };
+    if !matches!(outcome, Ok(Outcome::Committed { .. })) {
+        coordinator.reserve(false, RELEASE_TIMEOUT.min(coordinator.left())).await;
+    }
+    outcome
+}
+
+impl Coordinator<'_> {
+    fn left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    async fn attempt(&mut self) -> Result<Outcome> {
+        if self.others.is_empty() {
+            return self.decide(None).await;
+        }
+        if self.replica.must_wait(&self.command.mutation, self.priority) {
+            self.contended.insert(self.replica.partition());
+            return Ok(Outcome::Contended);
+        }
+        let running = self.replica.coordinate();
+        let attempt = running.attempt;
+        let writes = self.others.iter().map(|(to, part)| (*to, !part.writes.is_empty())).collect();
+        let mut cleanup =
+            Cleanup { core: self.core, running: Some(running), writes, state: State::Aborted };
+        trace_step("begun");
+        let votes = match self.prepare(attempt, &mut cleanup).await? {
+            None => return Ok(Outcome::Contended),
+            Some(Votes::CheckFailed { check, revision }) if self.placement.is_empty() => {
+                return Ok(Outcome::CheckFailed { check, revision });
+            }
+            // An earlier try of this commit may be what changed the key, so the session must be asked.
+            Some(failed @ Votes::CheckFailed { .. }) => {
+                drop(cleanup);
+                return self.decide(Some(failed)).await;
+            }
+            Some(prepared) => prepared,
+        };
+        trace_step("prepared");
+        cleanup.state = State::Unknown;
+        let outcome = self.decide(Some(votes)).await?;
+        trace_step("decided");
+        cleanup.state = match outcome {
+            Outcome::Committed { nonce, .. } if nonce == attempt.nonce => State::Committed,
+            // This includes the stored result of an earlier try.
+            _ => State::Aborted,
+        };
+        Ok(outcome)
+    }
+
+    /// Collects the votes; `None` if a participant is contended. Those that took no locks are removed from `cleanup`.
+    async fn prepare(
+        &mut self,
+        attempt: AttemptId,
+        cleanup: &mut Cleanup<'_>,
+    ) -> Result<Option<Votes>> {
+        let (core, priority, deadline) = (self.core, Some(self.priority), self.deadline);
+        let longest = core.config.timers.for_network(VOTE_TIMEOUT);
+        let asked = self.others.clone().into_iter().map(|(to, part)| async move {
+            let timeout = deadline.saturating_duration_since(Instant::now()).min(longest);
+            let prepare = Mutation::Prepare { attempt, part };
+            (to, participant::ask(core, to, &prepare, priority, timeout).await)
+        });
+        let mut votes = stream::iter(asked).buffer_unordered(AT_ONCE);
+        let mut results = BTreeMap::<PartitionId, std::vec::IntoIter<Written>>::new();
+        let (mut failed, mut unavailable, mut contended) = (BTreeMap::new(), None, false);
+        while let Some((from, vote)) = votes.next().await {
+            match vote {
+                Ok(Outcome::Committed { results: own, .. }) => {
+                    results.insert(from, own.into_iter());
+                    continue;
+                }
+                Ok(Outcome::CheckFailed { check, revision }) => {
+                    failed.insert(check, revision);
+                }
+                Ok(Outcome::Contended) => {
+                    contended = true;
+                    self.contended.insert(from);
+                }
+                Ok(_) => return Err(Error::internal("unexpected vote on a transaction")),
+                Err(error) => {
+                    unavailable = Some(not_applied(error).with("partition", from));
+                    continue;
+                }
+            }
+            cleanup.writes.remove(&from);
+        }
+        if let Some((check, revision)) = failed.pop_first() {
+            return Ok(Some(Votes::CheckFailed { check, revision }));
+        }
+        unavailable.map_or(Ok(()), Err)?;
+        let writers = cleanup.writes.iter().filter(|(_, writes)| **writes).map(|(to, _)| *to);
+        let results = self.placement.iter().map(|partition| results.get_mut(partition)?.next());
+        Ok((!contended).then(|| Votes::Prepared {
+            attempt,
+            writers: writers.collect(),
+            results: results.collect(),
+        }))
+    }
+
+    /// Logs the decision at home.
+    async fn decide(&mut self, with: Option<Votes>) -> Result<Outcome> {
+        let mut command = self.command.clone();
+        if let Mutation::Commit { part, votes, .. } = &mut command.mutation {
+            if matches!(with, Some(Votes::CheckFailed { .. })) {
+                *part = Part::default();
+            }
+            *votes = with.map(Box::new);
+        }
+        let held = Box::new(self.held.clone());
+        let outcome = self.replica.try_write(command, self.priority, held).await?;
+        if outcome == Outcome::Contended {
+            self.contended.insert(self.replica.partition());
+        }
+        Ok(outcome)
+    }
+
+    /// Waits for this transaction's turn at the contended partitions, or gives it up. Failures only cost fairness.
+    async fn reserve(&self, wanted: bool, timeout: Duration) {
+        let Mutation::Commit { part: own, .. } = &self.command.mutation else { return };
+        let (core, nothing) = (self.core, Part::default());
+        let requests: Vec<_> = (self.contended.iter())
+            .map(|to| {
+                let part = if wanted { self.others.get(to).unwrap_or(own) } else { &nothing };
+                convert::reserve(*to, part, self.priority)
+            })
+            .collect();
+        let sent = stream::iter(requests).for_each_concurrent(AT_ONCE, |request| async move {
+            drop(participant::send(core, request, timeout).await);
+        });
+        drop(tokio::time::timeout(timeout, sent).await);
+    }
+}
+
+/// A participant's failure. Whether or not it has prepared, the attempt will not commit.
+fn not_applied(error: Error) -> Error {
+    match error.kind() {
+        Kind::StorageFull | Kind::Overloaded | Kind::TooLarge | Kind::Corruption => error,
+        _ => Error::new(Kind::Unavailable, "a partition of the transaction is unavailable")
+            .because(error),
+    }
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Aborted,
+    /// The decision may be in the log.
+    Unknown,
+    Committed,
+}
+
+/// Queues the steps that release the participants when an attempt ends, also if its request is cancelled.
+struct Cleanup<'a> {
+    core: &'a Core,
+    running: Option<Coordinating>,
+    /// The participants that may hold locks, and whether they have writes.
+    writes: BTreeMap<PartitionId, bool>,
+    state: State,
+}
+
+impl Drop for Cleanup<'_> {
+    fn drop(&mut self) {
+        // Ended first, because inquiries about a running attempt are ignored.
+        let Some(attempt) = self.running.take().map(|running| running.attempt) else { return };
+        for (&participant, &writes) in &self.writes {
+            let (to, step) = match self.state {
+                State::Aborted => (participant, Step::Resolve { attempt, commit: false }),
+                State::Committed => (participant, Step::Resolve { attempt, commit: writes }),
+                State::Unknown => (attempt.home, Step::Inquire(attempt, participant)),
+            };
+            self.core.outbox.push(to, step);
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! Two-phase commit between partitions. ADR 0020 describes the protocol.
+//!
+//! - `coordinator` runs a commit at the leader of its home partition.
+//! - `participant` sends and serves the requests between partitions.
+//! - `resolver` completes decided transactions, and those whose coordinator has failed.
+
+pub(super) mod coordinator;
+pub(super) mod participant;
+pub(crate) mod resolver;
+
+/// Traces a protocol step. Crash tests kill the process at these events.
+fn trace_step(step: &'static str) {
+    tracing::trace!(target: "transactions", step);
+}

@@ -1,0 +1,107 @@
+//! Requests from one partition of a transaction to another: both the sending and the serving side.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+
+use super::trace_step;
+use crate::node::context::Core;
+use crate::node::outbox;
+use crate::node::service::kv;
+use crate::partition::Replica;
+use crate::rpc::message::{self, execute, executed};
+use crate::types::level::TRANSACTIONS;
+use crate::types::transaction::{Priority, Step};
+use crate::types::{Budget, Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
+
+/// Runs an operation at a partition's leader, once. Boxed, because the coordinator itself runs inside `kv::run`.
+pub(super) fn send(
+    core: &Core,
+    operation: execute::Operation,
+    timeout: Duration,
+) -> BoxFuture<'_, Result<message::Executed>> {
+    async move {
+        let execute = message::Execute { operation: Some(operation), ..Default::default() };
+        // The request that caused this one is already counted in the node's budget.
+        let run = kv::run(core, execute, Budget::new(0).take(0)?, timeout);
+        tokio::time::timeout(timeout, run).await.unwrap_or_else(|_| {
+            Err(Error::new(Kind::Timeout, "timed out waiting for a partition of the transaction"))
+        })
+    }
+    .boxed()
+}
+
+/// Has a partition apply a `Prepare` or `Complete`. It never retries: an attempt must prepare at most once.
+pub(super) async fn ask(
+    core: &Core,
+    partition: PartitionId,
+    mutation: &Mutation,
+    priority: Option<Priority>,
+    timeout: Duration,
+) -> Result<Outcome> {
+    let request = message::Participate {
+        partition: partition.0.into(),
+        mutation: postcard::to_stdvec(mutation).map_err(malformed)?.into(),
+        priority: priority.map(Into::into),
+    };
+    match send(core, execute::Operation::Participate(request), timeout).await?.result {
+        Some(executed::Result::Participated(outcome)) => {
+            postcard::from_bytes(&outcome).map_err(malformed)
+        }
+        _ => Err(Error::internal("unexpected reply type for the request")),
+    }
+}
+
+/// Serves such a request, as the leader.
+pub(in crate::node::service) async fn serve(
+    core: &Core,
+    replica: &Replica,
+    request: message::Participate,
+    room: Room,
+) -> Result<executed::Result> {
+    let mut mutation: Mutation = postcard::from_bytes(&request.mutation).map_err(malformed)?;
+    drop(request.mutation);
+    let (admitted, received, applied) = match &mut mutation {
+        Mutation::Prepare { part, .. } => {
+            let (partitions, here) = (core.state().config.partitions, replica.partition());
+            core.config.limits.check_transaction(part)?;
+            kv::named(partitions, here.0.into(), kv::keys(part))?;
+            (kv::admit_part(core, part)?, "prepare_received", "prepare_applied")
+        }
+        // Always admitted, because it releases locks.
+        Mutation::Complete { steps } if steps.len() <= outbox::BATCH => {
+            steps.retain(
+                |step| !matches!(step, Step::Inquire(it, _) if replica.is_coordinating(*it)),
+            );
+            match steps.first() {
+                Some(Step::Resolve { .. }) => (None, "resolve_received", "resolve_applied"),
+                Some(Step::Forget(..)) => (None, "forget_received", "forget_applied"),
+                Some(Step::Inquire(..)) => (None, "inquiry_received", "inquiry_applied"),
+                None => return reply(&Outcome::Decisions { decisions: Vec::new() }),
+            }
+        }
+        _ => {
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "the mutation is not a transaction step",
+            ));
+        }
+    };
+    // The coordinator has seen the level committed, even if this node has not yet.
+    replica.raise_level(TRANSACTIONS);
+    let priority = request.priority.map_or_else(|| replica.new_priority(), Into::into);
+    trace_step(received);
+    let held = Box::new((room, admitted));
+    let outcome = replica.try_write(Command::without_session(mutation), priority, held).await?;
+    trace_step(applied);
+    reply(&outcome)
+}
+
+fn reply(outcome: &Outcome) -> Result<executed::Result> {
+    Ok(executed::Result::Participated(postcard::to_stdvec(outcome).map_err(malformed)?.into()))
+}
+
+fn malformed(error: postcard::Error) -> Error {
+    Error::new(Kind::InvalidArgument, "the transaction step is malformed").because(error)
+}

@@ -1,0 +1,79 @@
+//! Sends the steps that complete transactions, in batches, and recovers transactions whose steps were lost.
+//!
+//! A participant never gives up its locks by itself. It asks the home partition, which aborts the attempt unless it has
+//! committed or its coordinator is still running.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::MissedTickBehavior;
+
+use super::participant;
+use crate::node::context::Core;
+use crate::types::transaction::Step;
+use crate::types::{Mutation, Outcome, PartitionId};
+
+/// The period of the sweep. It acts on what has lasted for a whole period.
+const SWEEP: Duration = Duration::from_millis(250);
+/// The timeout of one batch.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs until it is dropped. One batch per partition is in flight at a time.
+pub(crate) async fn run(core: Arc<Core>) {
+    let (mut sending, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut sweeps = tokio::time::interval(SWEEP);
+    sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            _ = sweeps.tick() => sweep(&core),
+            Some(partition) = sending.next() => drop(busy.remove(&partition)),
+            () = core.outbox.due.notified() => {}
+        }
+        for (partition, steps) in core.outbox.take(&busy) {
+            busy.insert(partition);
+            sending.push(send(&core, partition, steps));
+        }
+    }
+}
+
+fn sweep(core: &Core) {
+    for replica in core.host.replicas().iter().filter(|replica| replica.group().leads()) {
+        let overdue = replica.overdue_transactions();
+        let count = overdue.prepared.len() + overdue.committed.len();
+        core.outbox.recoveries.fetch_add(count as u64, Ordering::Relaxed);
+        for attempt in overdue.prepared {
+            core.outbox.push(attempt.home, Step::Inquire(attempt, replica.partition()));
+        }
+        for (attempt, participant) in overdue.committed {
+            core.outbox.push(participant, Step::Resolve { attempt, commit: true });
+        }
+    }
+    core.outbox.flush();
+}
+
+/// Sends one batch, and queues the steps that follow from it.
+async fn send(core: &Core, to: PartitionId, steps: Vec<Step>) -> PartitionId {
+    let complete = Mutation::Complete { steps: steps.clone() };
+    let timeout = core.config.timers.for_network(TIMEOUT);
+    match participant::ask(core, to, &complete, None, timeout).await {
+        Ok(Outcome::Decisions { decisions }) => {
+            for (attempt, participant, commit) in decisions {
+                core.outbox.push(participant, Step::Resolve { attempt, commit });
+            }
+            for step in steps {
+                if let Step::Resolve { attempt, commit: true } = step {
+                    core.outbox.push(attempt.home, Step::Forget(attempt, to));
+                }
+            }
+        }
+        failure => {
+            tracing::debug!(partition = %to, ?failure, "transaction steps failed; the sweep repeats them");
+        }
+    }
+    to
+}

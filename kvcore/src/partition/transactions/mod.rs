@@ -1,0 +1,17 @@
+//! A partition's share of transactions.
+//!
+//! - `apply` checks, stages and commits, deterministically.
+//! - `locks` is the replicated lock table, which apply changes and readers consult.
+//! - `reservations` orders contending operations at the leader. It is advisory and not replicated.
+//! - `footprint` is the set of keys and ranges that a lock or a reservation covers.
+
+pub(super) mod apply;
+mod footprint;
+mod locks;
+mod reservations;
+
+pub use footprint::Footprint;
+pub(super) use locks::Locks;
+pub use locks::{Coordinating, Overdue};
+pub(super) use reservations::Reservations;
+pub use reservations::TURN_WAIT;

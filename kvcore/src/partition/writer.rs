@@ -1,0 +1,125 @@
+//! The write path of a replica: proposes commands, and makes them wait for locks and older reservations.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{Instrument, trace_span};
+
+use super::replica::Replica;
+use super::transactions::{Coordinating, Footprint, Overdue};
+use crate::types::transaction::{AttemptId, Priority};
+use crate::types::{Command, Mutation, Outcome, Result};
+
+/// The longest that a plain write waits for locks before its client is told to retry.
+const LOCK_WAIT: Duration = Duration::from_secs(1);
+
+impl Replica {
+    /// Applies a command exactly once, if this replica leads. `held` is dropped when the command takes
+    /// up no room here any more: later than the call, if the caller gives up with it in flight.
+    ///
+    /// # Errors
+    /// `Unavailable` if it does not lead or a key is locked, `Overloaded`, `SessionExpired`, `Timeout`, `Internal`.
+    pub async fn write(&self, command: Command, held: Box<dyn Send>) -> Result<Outcome> {
+        let write = trace_span!(target: "stages", "write");
+        self.proposer.propose(command, held).instrument(write).await
+    }
+
+    /// As [`write`](Replica::write), but waits for locks, for up to half of the caller's timeout.
+    ///
+    /// # Errors
+    /// As [`write`](Replica::write).
+    pub async fn write_in_turn(
+        &self,
+        command: Command,
+        held: Box<dyn Send>,
+        timeout: Duration,
+    ) -> Result<Outcome> {
+        // Waiting needs a copy of the command, which partitions without transactions are spared.
+        match self.locks.used() {
+            false => self.write(command, held).await,
+            true => Box::pin(self.write_waiting(command, held, timeout)).await,
+        }
+    }
+
+    async fn write_waiting(
+        &self,
+        command: Command,
+        held: Box<dyn Send>,
+        timeout: Duration,
+    ) -> Result<Outcome> {
+        let deadline = Instant::now() + LOCK_WAIT.min(timeout / 2);
+        let (priority, held) = (self.new_priority(), Arc::new(Mutex::new(held)));
+        let _release = self.reservations.release_on_drop(priority);
+        loop {
+            let outcome = self.try_write(command.clone(), priority, Box::new(held.clone())).await?;
+            let left = deadline.saturating_duration_since(Instant::now());
+            if outcome != Outcome::Contended || left.is_zero() {
+                return self.proposer.result_of(outcome);
+            }
+            self.reserve(priority, command.mutation.accesses().collect(), left).await;
+        }
+    }
+
+    /// Proposes a command unless it would have to wait. A refusal by the partition is returned as an outcome.
+    ///
+    /// # Errors
+    /// `Unavailable` if this replica does not lead, `Overloaded`, `Timeout`, `Internal`.
+    pub async fn try_write(
+        &self,
+        command: Command,
+        priority: Priority,
+        held: Box<dyn Send>,
+    ) -> Result<Outcome> {
+        if self.must_wait(&command.mutation, priority) {
+            return Ok(Outcome::Contended);
+        }
+        let outcome = self.proposer.submit(command, held).await?;
+        if matches!(outcome, Outcome::Committed { .. }) {
+            self.reservations.release(priority);
+        }
+        Ok(outcome)
+    }
+
+    /// Whether a mutation conflicts with a lock or an older reservation, or finds the lock table full.
+    pub fn must_wait(&self, mutation: &Mutation, priority: Priority) -> bool {
+        matches!(mutation, Mutation::Prepare { .. }) && self.locks.is_full()
+            || self.locks.blocks(mutation.accesses())
+            || self.reservations.hold_back(priority, || Arc::new(mutation.accesses().collect()))
+    }
+
+    /// Reserves keys and waits for their turn, for at most `wait`. An empty footprint releases the reservation.
+    pub async fn reserve(&self, priority: Priority, footprint: Footprint, wait: Duration) {
+        match footprint.is_empty() {
+            true => self.reservations.release(priority),
+            false => self.reservations.take_turn(priority, Arc::new(footprint), wait).await,
+        }
+    }
+
+    /// The priority of an operation that begins now.
+    pub fn new_priority(&self) -> Priority {
+        Priority { began_ms: self.seam.clock.wall_ms(), nonce: self.seam.entropy.next_u64() }
+    }
+
+    /// Starts an attempt at two-phase commit, with this partition as its home.
+    pub fn coordinate(&self) -> Coordinating {
+        // A commit without other partitions reports nonce 0.
+        self.locks.coordinate(self.partition(), self.seam.entropy.next_u64().max(1))
+    }
+
+    /// Whether the coordinator of an attempt is still running here.
+    pub fn is_coordinating(&self, attempt: AttemptId) -> bool {
+        self.locks.is_coordinating(attempt)
+    }
+
+    /// The unfinished transactions that were already here at the previous call.
+    pub fn overdue_transactions(&self) -> Overdue {
+        self.locks.sweep()
+    }
+
+    /// The number of transactions that hold locks here.
+    pub fn prepared_transactions(&self) -> usize {
+        self.locks.prepared()
+    }
+}
