@@ -60,7 +60,12 @@ pub fn start(py: Python<'_>) -> PyResult<Source> {
     }
     let source = Source::new();
     if current(|subscription| std::mem::replace(&mut subscription.polled, true)) == Some(false) {
-        py.import("distkv._logs")?.call_method0("start")?;
+        let started = py.import("distkv._logs").and_then(|logs| logs.call_method0("start"));
+        if let Err(error) = started {
+            // Otherwise no later call would start the thread.
+            current(|subscription| subscription.polled = false);
+            return Err(error);
+        }
     }
     Ok(source)
 }

@@ -92,6 +92,24 @@ def test_a_blocked_handler_blocks_neither_the_node_nor_exit(run: Run) -> None:
     assert succeeded(run(SETUP + program)) == "end"
 
 
+def test_logs_start_after_an_interrupted_start(run: Run) -> None:
+    program = """
+        import logging, sys, distkv
+        from unittest import mock
+        logging.basicConfig(stream=sys.stdout, level=logging.INFO)
+        with mock.patch("distkv._logs.start", side_effect=KeyboardInterrupt):
+            try:
+                distkv.Node(partitions=1)
+            except KeyboardInterrupt:
+                print("interrupted")
+        with distkv.Node(partitions=1) as node, node.client() as db:
+            db.add_user("grace")
+    """
+    output = succeeded(run(program))
+    assert output.startswith("interrupted")
+    assert "grace" in output
+
+
 def test_a_forked_child_logs_only_its_own_records(run: Run) -> None:
     program = """
         warnings.simplefilter("ignore")  # about forking a process with threads
