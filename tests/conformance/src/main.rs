@@ -2,8 +2,10 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
+mod atomic;
 mod call;
 mod script;
+mod settings;
 mod stage;
 mod value;
 mod verb;

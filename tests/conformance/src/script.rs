@@ -126,6 +126,8 @@ pub struct Failure {
     pub maybe_applied: Option<bool>,
     /// The revision that it carries.
     pub revision: Option<Value>,
+    /// The index of the check that failed.
+    pub check: Option<usize>,
     /// What stands in the message.
     #[serde(default)]
     pub names: Vec<String>,

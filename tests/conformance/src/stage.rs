@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 
+use crate::atomic::Atomic;
 use crate::call::{Call, Outcome};
 use crate::script::{Failure, Mode, Place, Script, Step};
 use crate::value::{Saved, compare, resolve};
@@ -125,6 +126,11 @@ impl Stage {
                 let verb: OfNeither = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin())
             }
+            "commit" | "transact" | "increment" => {
+                let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
+                let verb: Atomic = verb(&step.call, arguments)?;
+                self.place(step, move || verb.begin(&client))
+            }
             "finish" => self.calls.remove(&step.on).ok_or_else(|| unknown(&step.on)),
             "cancel" => {
                 self.calls.get(&step.on).ok_or_else(|| unknown(&step.on))?.cancel();
@@ -201,6 +207,9 @@ impl Stage {
         }
         if expected.maybe_applied.is_some_and(|applied| applied != kind.maybe_applied()) {
             return differs("`maybe_applied`");
+        }
+        if expected.check.is_some_and(|check| Some(check) != error.failed_check()) {
+            return differs("`check`");
         }
         if let Some(name) = expected.names.iter().find(|name| !error.to_string().contains(*name)) {
             return Err(format!("fails without naming `{name}`: {error:?}"));

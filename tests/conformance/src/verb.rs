@@ -4,14 +4,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvcore::api::{
-    self, CallOptions, Changed, Client, ClientOptions, Consistency, Entry, Founding, Newcomer,
-    Node, NodeConfig, NodeOptions, PartitionId, Prefer, Retune, ScanOptions, StorageConfig,
+    self, CallOptions, Changed, Client, ClientOptions, Consistency, Entry, Newcomer, Node,
+    PartitionId, Prefer, Retune, ScanOptions,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::call::{Call, Outcome, value};
 use crate::script::Mode;
+use crate::settings::Settings;
 use crate::value::{Data, shown};
 
 /// The verbs of a client.
@@ -76,6 +77,20 @@ pub enum OfClient {
         append: Option<Data>,
         timeout_ms: Option<u64>,
     },
+    Count {
+        prefix: Option<Data>,
+        #[serde(default)]
+        consistency: Fresh,
+        #[serde(default)]
+        prefer: Who,
+        timeout_ms: Option<u64>,
+    },
+    DeletePrefix {
+        prefix: Data,
+        #[serde(default)]
+        allow_all: bool,
+        timeout_ms: Option<u64>,
+    },
     Status {},
     Members {},
     Ring {},
@@ -132,34 +147,6 @@ pub enum OfNeither {
     Open(Box<Settings>),
     Connect { endpoints: String, timeout_ms: Option<u64> },
     Write { directory: PathBuf, name: String, content: Data },
-}
-
-/// What a node is opened with.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Settings {
-    listen: Option<String>,
-    advertise: Option<String>,
-    data_dir: Option<PathBuf>,
-    #[serde(default)]
-    join: Vec<String>,
-    #[serde(default)]
-    bootstrap: bool,
-    bootstrap_expect: Option<u16>,
-    feature_level: Option<u8>,
-    partitions: Option<u16>,
-    replication_factor: Option<u8>,
-    vnodes: Option<u32>,
-    zone: Option<String>,
-    weight: Option<f64>,
-    memory_limit: Option<u64>,
-    log_budget: Option<u64>,
-    disk_reserve: Option<u64>,
-    snapshot_rate: Option<u64>,
-    compaction_rate: Option<u64>,
-    heartbeat_interval_ms: Option<u64>,
-    election_timeout_ms: Option<u64>,
-    timeout_ms: Option<u64>,
 }
 
 /// How fresh a read must be.
@@ -237,11 +224,7 @@ impl OfClient {
             }
             OfClient::Batch { changes, timeout_ms } => {
                 let changes = changes.into_iter().map(Into::into).collect();
-                let came_to = |changed| match changed {
-                    Changed::Put { revision } => json!(revision),
-                    Changed::Deleted { existed } => json!(existed),
-                };
-                Call::of(client.batch(changes, within(timeout_ms)), move |made| each(made, came_to))
+                Call::of(client.batch(changes, within(timeout_ms)), |made| each(made, changed))
             }
             OfClient::Scan {
                 prefix,
@@ -277,6 +260,13 @@ impl OfClient {
                     append.as_ref().map(|more| [old, more.0.clone()].concat().into())
                 };
                 Call::of(client.update(key.0, change, within(timeout_ms)), value)
+            }
+            OfClient::Count { prefix, consistency, prefer, timeout_ms } => {
+                let prefix = prefix.map(|prefix| prefix.0).unwrap_or_default();
+                Call::of(client.count(prefix, reading(consistency, prefer, timeout_ms)), value)
+            }
+            OfClient::DeletePrefix { prefix, allow_all, timeout_ms } => {
+                Call::of(client.delete_prefix(prefix.0, allow_all, within(timeout_ms)), value)
             }
             OfClient::Status {} => Call::of(client.status(), value),
             OfClient::Members {} => Call::of(client.members(), value),
@@ -385,46 +375,8 @@ impl OfNeither {
     }
 }
 
-impl TryFrom<Settings> for NodeOptions {
-    type Error = kvcore::api::Error;
-
-    fn try_from(given: Settings) -> kvcore::api::Result<NodeOptions> {
-        let usual = NodeConfig::default();
-        let storage = StorageConfig {
-            memory_limit: given.memory_limit.unwrap_or(usual.storage.memory_limit),
-            log_budget: given.log_budget.unwrap_or(usual.storage.log_budget),
-            disk_reserve: given.disk_reserve.unwrap_or(usual.storage.disk_reserve),
-            snapshot_rate: given.snapshot_rate.unwrap_or(usual.storage.snapshot_rate),
-            compaction_rate: given.compaction_rate.unwrap_or(usual.storage.compaction_rate),
-        };
-        let mut options = NodeOptions::from(NodeConfig {
-            listen: given.listen.unwrap_or(usual.listen),
-            advertise: given.advertise,
-            data_dir: given.data_dir,
-            join: given.join,
-            bootstrap: given.bootstrap,
-            founding: Founding {
-                partitions: given.partitions,
-                replication_factor: given.replication_factor,
-                vnodes: given.vnodes,
-            },
-            zone: given.zone,
-            weight: given.weight.unwrap_or(usual.weight),
-            start_timeout: given.timeout_ms.map_or(usual.start_timeout, Duration::from_millis),
-            storage,
-            timers: kvcore::api::Timers::new(
-                given.heartbeat_interval_ms.map(Duration::from_millis),
-                given.election_timeout_ms.map(Duration::from_millis),
-            )?,
-            ..usual
-        });
-        options.bootstrap_expect = given.bootstrap_expect;
-        options.feature_level = given.feature_level;
-        Ok(options)
-    }
-}
-
-fn within(timeout_ms: Option<u64>) -> CallOptions {
+/// Options with only a timeout.
+pub fn within(timeout_ms: Option<u64>) -> CallOptions {
     CallOptions { timeout: timeout_ms.map(Duration::from_millis), ..CallOptions::default() }
 }
 
@@ -457,6 +409,14 @@ fn entry(entry: Entry) -> Value {
         "revision": entry.revision,
         "consistency": consistency,
     })
+}
+
+/// The result of one write of a batch or commit.
+pub fn changed(changed: Changed) -> Value {
+    match changed {
+        Changed::Put { revision } => json!(revision),
+        Changed::Deleted { existed } => json!(existed),
+    }
 }
 
 /// What became of each key, or the first error.

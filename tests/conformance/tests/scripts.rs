@@ -32,6 +32,8 @@ fn what_is_wrong_or_unknown_fails() {
         r#"{"call": "get", "with": {"key": ""}, "fails": {"names": ["what it does not name"]}}"#,
         r#"{"call": "get", "with": {"key": "a"}}"#,
         r#"{"call": "get", "with": {"key": "a", "unknown": 1}, "gives": null}"#,
+        r#"{"call": "commit", "with": {"checks": [["revision", "a", 7]], "writes": []}, "fails": {"check": 1}}"#,
+        r#"{"call": "transact", "with": {"body": [["unknown"]]}, "gives": {}}"#,
         r#"{"call": "unknown", "gives": null}"#,
         r#"{"call": "get", "on": "unknown", "with": {"key": "a"}, "gives": null}"#,
         r#"{"call": "status", "gives": {"unknown": null}}"#,
