@@ -18,7 +18,7 @@ import atexit
 import importlib
 from types import ModuleType
 
-from . import _logs, _native, _records, _settings  # noqa: F401 (the extension module uses _records)
+from . import _deferred, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
 from ._access import AccessList, Grant, RoleInfo, UserInfo
 from ._entry import Entry
 from ._errors import (
@@ -44,13 +44,14 @@ from ._errors import (
     WrongClusterError,
 )
 from ._map import Map
-from ._native import Client, Node, Scan, __version__, connect, open
+from ._native import Check, Client, Node, Scan, Transaction, __version__, connect, open
 from ._ring import Move, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, Ring, Tuning
 from ._status import Member, Status
 
 __all__ = [
     "AccessList",
     "CancelledError",
+    "Check",
     "Client",
     "ClosedError",
     "ConflictError",
@@ -81,6 +82,7 @@ __all__ = [
     "StorageFullError",
     "TimeoutError",
     "TooLargeError",
+    "Transaction",
     "Tuning",
     "UnauthenticatedError",
     "UnavailableError",

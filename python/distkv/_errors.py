@@ -44,6 +44,8 @@ class ConflictError(Error):
 
     revision: int | None = None
     """The revision in force."""
+    check: int | None = None
+    """The index of the check that failed a `commit`."""
 
 
 class TooLargeError(Error, ValueError):

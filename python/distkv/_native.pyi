@@ -20,9 +20,11 @@ __all__ = [
     "KINDS",
     "NODE_SETTINGS",
     "Awaited",
+    "Check",
     "Client",
     "Node",
     "Scan",
+    "Transaction",
     "__version__",
     "_panic",
     "close_all",
@@ -38,6 +40,7 @@ _Bytes: TypeAlias = Buffer | str
 _Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
 _Prefer: TypeAlias = Literal["leader", "nearest"]
 _Change: TypeAlias = tuple[Literal["put"], _Bytes, _Bytes] | tuple[Literal["delete"], _Bytes]
+_T = TypeVar("_T")
 _T_co = TypeVar("_T_co", covariant=True)
 
 __version__: str
@@ -186,6 +189,24 @@ class Client:
         if_revision: int | None = None,
         timeout: float | None = None,
     ) -> bool: ...
+    def transact(self, function: Callable[[Transaction], _T], *, timeout: float | None = None) -> _T: ...
+    def commit(
+        self,
+        checks: Iterable[Check],
+        writes: Iterable[_Change],
+        *,
+        timeout: float | None = None,
+    ) -> list[int | bool]: ...
+    def increment(self, key: _Bytes, by: int = 1, *, timeout: float | None = None) -> int: ...
+    def count(
+        self,
+        prefix: _Bytes | None = None,
+        *,
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        timeout: float | None = None,
+    ) -> int: ...
+    def delete_prefix(self, prefix: _Bytes, *, allow_all: bool = False, timeout: float | None = None) -> int: ...
     def __getitem__(self, key: _Bytes, /) -> bytes: ...
     def __setitem__(self, key: _Bytes, value: _Bytes, /) -> None: ...
     def __delitem__(self, key: _Bytes, /) -> None: ...
@@ -236,6 +257,46 @@ class Client:
     def close(self) -> None: ...
     def __enter__(self) -> Self: ...
     def __exit__(self, *_exception: BaseException | type[BaseException] | TracebackType | None) -> None: ...
+
+@final
+class Check:
+    @staticmethod
+    def revision(key: _Bytes, revision: int) -> Check: ...
+    @staticmethod
+    def absent(key: _Bytes) -> Check: ...
+    @staticmethod
+    def range(start: _Bytes, end: _Bytes | None = None) -> Check: ...
+    @staticmethod
+    def prefix(prefix: _Bytes) -> Check: ...
+
+@final
+class Transaction:
+    def get(self, key: _Bytes) -> bytes | None: ...
+    def get_many(self, keys: Iterable[_Bytes]) -> dict[bytes, bytes | None]: ...
+    @overload
+    def scan(
+        self,
+        *,
+        prefix: _Bytes | None = None,
+        start: _Bytes | None = None,
+        end: _Bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: Literal[False] = False,
+    ) -> list[tuple[bytes, bytes]]: ...
+    @overload
+    def scan(
+        self,
+        *,
+        prefix: _Bytes | None = None,
+        start: _Bytes | None = None,
+        end: _Bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: Literal[True],
+    ) -> list[bytes]: ...
+    def put(self, key: _Bytes, value: _Bytes) -> None: ...
+    def delete(self, key: _Bytes) -> None: ...
 
 @final
 class Scan(Generic[_T_co]):

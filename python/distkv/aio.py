@@ -40,13 +40,15 @@ import distkv
 
 from . import _native
 from ._aio_access import AccessMethods as _AccessMethods
+from ._aio_transaction import Transaction
+from ._aio_transaction import TransactionMethods as _TransactionMethods
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
 from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
 from ._status import Member, Status
 
-__all__ = ["Client", "Node", "Scan", "connect", "open"]
+__all__ = ["Client", "Node", "Scan", "Transaction", "connect", "open"]
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -58,7 +60,7 @@ if TYPE_CHECKING:
 _T_co = TypeVar("_T_co", covariant=True)
 
 
-class Client(_AccessMethods):
+class Client(_AccessMethods, _TransactionMethods):
     """A handle with the verbs, each to be awaited; `connect`, `open` and `Node.client` make them, and `Client`
     makes one of any `distkv.Client`, which both then use. See `distkv.Client` for what each verb does."""
 

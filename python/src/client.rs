@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvcore::api::{self, CallOptions, Changed, Op, ScanOptions};
+use kvcore::api::{self, CallOptions, Op, ScanOptions};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyBytes};
@@ -41,6 +41,16 @@ impl Client {
     /// A client that is open.
     pub fn new(connection: Connection) -> Client {
         Client { handle: Handle::new(connection), bridges: None }
+    }
+
+    /// Another reference to this client; closing either closes both.
+    pub fn share(&self) -> Client {
+        Client { handle: Arc::clone(&self.handle), bridges: self.bridges.clone() }
+    }
+
+    /// The connection, as [`Handle::get`] gives it.
+    pub fn connection(&self, py: Python<'_>) -> PyResult<Connection> {
+        get(py, &self.handle)
     }
 
     /// What a call comes to, as `show` makes it; or a future of that, for a client that does not wait.
@@ -234,8 +244,8 @@ impl Client {
     }
 
     /// Makes many changes in one call, each `("put", key, value)` or `("delete", key)`: a list with the new
-    /// revision for each put, and for each delete whether the key existed. There are no conditions. 10,000
-    /// changes and 16 MiB at most.
+    /// revision for each put, and for each delete whether the key existed. 10,000
+    /// changes and 16 MiB at most. For conditions, or atomicity across partitions, use `commit`.
     ///
     /// It is atomic within each partition only. Which keys share a partition is up to distkv: the changes to
     /// them are made in their order and as one step, all or none, and nobody sees a part. Changes to other
@@ -261,12 +271,7 @@ impl Client {
                 py,
                 move |client| client.batch(changes, options),
                 |py, answers| {
-                    let answers = many::in_order(py, answers, |changed| match changed {
-                        Changed::Put { revision } => Ok(revision.into_pyobject(py)?.into_any()),
-                        Changed::Deleted { existed } => {
-                            Ok(PyBool::new(py, existed).to_owned().into_any())
-                        }
-                    });
+                    let answers = many::in_order(py, answers, |changed| many::changed(py, changed));
                     object(py, answers?)
                 },
             )
@@ -442,6 +447,7 @@ pub fn object<'py, T: IntoPyObjectExt<'py>>(py: Python<'py>, value: T) -> PyResu
     value.into_py_any(py)
 }
 
-fn number(py: Python<'_>, number: u64) -> PyResult<Py<PyAny>> {
+/// [`object`] for an integer, usable as the `show` of [`Client::call`].
+pub fn number<T: for<'py> IntoPyObject<'py>>(py: Python<'_>, number: T) -> PyResult<Py<PyAny>> {
     object(py, number)
 }

@@ -32,6 +32,7 @@ pub fn exception(py: Python<'_>, error: &Error) -> PyErr {
         let instance = class.call1((error.to_string(),))?;
         if error.kind() == Kind::Conflict {
             instance.setattr("revision", error.revision())?;
+            instance.setattr("check", error.failed_check())?;
         }
         Ok(PyErr::from_value(instance))
     };

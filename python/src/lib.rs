@@ -10,7 +10,7 @@
 //!   because `except Exception` does not catch `PanicException` (`errors`).
 //! - Arguments are copied, so the store holds no Python objects (`convert`, `many`, `ring`,
 //!   `settings`). The exception is large immutable values (`buffer`).
-//! - A Python callback runs on the calling thread, never on a runtime thread (`update`).
+//! - A Python callback runs on the calling thread, never on a runtime thread (`update`, `transaction`).
 //! - asyncio futures are resolved on the event loop's thread; no runtime thread waits for the GIL
 //!   (`bridge`).
 //! - Log handlers run on a Python thread that polls a bounded queue (`logs`).
@@ -19,6 +19,7 @@ mod access;
 mod administration;
 mod bridge;
 mod buffer;
+mod check;
 mod client;
 mod connection;
 mod convert;
@@ -29,11 +30,13 @@ mod many;
 mod mapping;
 mod node;
 mod opening;
+mod prefix;
 mod program;
 mod ring;
 mod scan;
 mod settings;
 mod thread_exit;
+mod transaction;
 mod update;
 mod wait;
 
@@ -51,6 +54,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<node::Node>()?;
     module.add_class::<client::Client>()?;
     module.add_class::<scan::Scan>()?;
+    module.add_class::<transaction::Transaction>()?;
+    module.add_class::<check::Check>()?;
     module.add_class::<opening::Awaited>()?;
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;

@@ -1,6 +1,7 @@
 //! Converts the arguments and per-key results of multi-key operations.
 
-use kvcore::api::{Bytes, Change, Error, Kind, Result};
+use kvcore::api::{Bytes, Change, Changed, Error, Kind, Result};
+use pyo3::IntoPyObjectExt;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -66,6 +67,14 @@ fn change(given: &Bound<'_, PyAny>) -> PyResult<Change> {
                 .with("allowed", "put, delete");
             Err(exception(given.py(), &error))
         }
+    }
+}
+
+/// The result of one write: the new revision of a put, or whether a deleted key existed.
+pub fn changed(py: Python<'_>, changed: Changed) -> PyResult<Bound<'_, PyAny>> {
+    match changed {
+        Changed::Put { revision } => revision.into_bound_py_any(py),
+        Changed::Deleted { existed } => existed.into_bound_py_any(py),
     }
 }
 

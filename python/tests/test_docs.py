@@ -47,6 +47,7 @@ def test_the_examples_of(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 def test_each_verb_shows_itself() -> None:
     verbs = ["put", "get", "get_entry", "delete", "get_many", "put_many", "batch", "scan", "update"]
+    verbs += ["transact", "commit", "increment", "count", "delete_prefix"]
     missing = [verb for verb in verbs if ">>>" not in DOCUMENTED[f"distkv.Client.{verb}"]]
     assert not missing
 
@@ -55,7 +56,7 @@ def test_all_that_is_offered_is_documented() -> None:
     assert not [name for name, text in DOCUMENTED.items() if not text]
 
 
-@pytest.mark.parametrize("page", ["python/README.md", "docs/python.md"])
+@pytest.mark.parametrize("page", ["python/README.md", "docs/python.md", "docs/transactions.md"])
 def test_the_programs_of(page: str, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They are one program, from top to bottom. What stands behind `print(..)  #` is printed, in that order."""
     monkeypatch.chdir(tmp_path)

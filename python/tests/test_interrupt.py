@@ -119,6 +119,35 @@ expect_interrupt(blocked)
     assert float(succeeded(run(FRAME + program))) < 2
 
 
+def test_while_a_transaction_runs_its_function(run: Run) -> None:
+    program = """
+db = distkv.Node().client()
+def blocked(tx):
+    tx.put("k", "lost")
+    time.sleep(60)
+expect_interrupt(lambda: db.transact(blocked, timeout=120))
+print(db.get("k"))
+"""
+    outcome, value = succeeded(run(FRAME + program)).splitlines()
+    assert outcome != "not interrupted"
+    assert value == "None"
+
+
+def test_while_a_transaction_waits_for_a_read(run: Run) -> None:
+    program = """
+left = distkv.Node(partitions=4)
+right = distkv.Node(join=[left.address])
+db = left.client()
+while left.status().under_replicated or left.status().moves:
+    time.sleep(0.02)
+right.close()
+def blocked(tx):
+    tx.get("k")
+expect_interrupt(lambda: db.transact(blocked, timeout=120))
+"""
+    assert succeeded(run(FRAME + program)) != "not interrupted"
+
+
 def test_while_a_client_connects(run: Run) -> None:
     # An address of the range for documentation: no answer ever comes from there, or the network says
     # at once that there is no way, and the client goes on trying.

@@ -18,7 +18,7 @@ PATIENCE = 60.0
 PAUSE = 0.02
 
 STEP = {"call", "on", "with", "gives", "fails", "as", "eventually", "at_once", "start", "why"}
-FAILURE = {"kind", "retryable", "maybe_applied", "revision", "names"}
+FAILURE = {"kind", "retryable", "maybe_applied", "revision", "check", "names"}
 
 
 class Stage:
@@ -99,8 +99,8 @@ class Stage:
         for name in expected.get("names", []):
             if name not in str(error):
                 raise Differs(f"fails without naming `{name}`: {error!r}")
-        if "revision" in expected:
-            compare(expected["revision"], getattr(error, "revision", None), self._saved)
+        for field in expected.keys() & {"revision", "check"}:
+            compare(expected[field], getattr(error, field, None), self._saved)
 
     def _call(self, step: dict[str, Any]) -> Coroutine[Any, Any, Any]:
         """The call of a step."""

@@ -7,10 +7,61 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import islice
+from types import SimpleNamespace
 from typing import Any
 
 import distkv
 from distkv import aio
+
+
+class Raised(Exception):
+    """The exception of the action `raise`."""
+
+
+class Body:
+    """The function of a `transact` step, and a record of what it did."""
+
+    def __init__(self, client: Any, actions: list[list[Any]]) -> None:
+        self._client = client
+        self._actions = actions
+        self.error = Raised()
+        self.attempts = 0
+        self.reads: list[Any] = []
+
+    def run(self, tx: distkv.Transaction) -> None:
+        """The function for `distkv`."""
+        for action in self._begin():
+            self._record(action, self._start(tx, action))
+
+    async def run_async(self, tx: aio.Transaction) -> None:
+        """The function for `distkv.aio`."""
+        for action in self._begin():
+            result = self._start(tx, action)
+            self._record(action, None if result is None else await result)
+
+    def _begin(self) -> list[list[Any]]:
+        self.attempts += 1
+        self.reads = []
+        return self._actions
+
+    def _start(self, tx: Any, action: list[Any]) -> Any:
+        match action:
+            case ["get" | "get_many" | "put" | "delete" as method, *arguments]:
+                return getattr(tx, method)(*arguments)
+            case ["scan", options]:
+                return tx.scan(**options)
+            case ["interfere", key, value]:
+                return self._client.put(key, value) if self.attempts == 1 else None
+            case ["raise"]:
+                raise self.error
+        raise TypeError(f"unknown action `{action[0]}`")
+
+    def _record(self, action: list[Any], result: Any) -> None:
+        match action:
+            case ["get_many", keys]:
+                self.reads.append([result[as_bytes(key)] for key in keys])
+            case ["get" | "scan", _]:
+                self.reads.append(result)
 
 
 class Face(ABC):
@@ -109,6 +160,18 @@ async def of_client(face: Face, client: Any, verb: str, given: dict[str, Any]) -
             appended = options.pop("append", None)
             change = partial(append, None if appended is None else as_bytes(appended))
             return await face.do(client.update, options.pop("key"), change, **options)
+        case "commit":
+            checks = [getattr(distkv.Check, kind)(*arguments) for kind, *arguments in options.pop("checks")]
+            return await face.do(client.commit, checks, **options)
+        case "transact":
+            body, raised = Body(client, options.pop("body")), False
+            try:
+                await face.do(client.transact, body.run_async if isinstance(face, Awaiting) else body.run, **options)
+            except Raised as error:
+                raised = error is body.error
+            return SimpleNamespace(attempts=body.attempts, raised=raised, reads=body.reads)
+        case "increment" | "count" | "delete_prefix":
+            return await face.do(getattr(client, verb), **options)
         case "plan":
             newcomers = [distkv.Newcomer(**newcomer) for newcomer in options.pop("with", [])]
             leavers = options.pop("without", [])

@@ -1,0 +1,141 @@
+"""`distkv.aio.Transaction`, and the methods of `distkv.aio.Client` for transactions, counters and prefixes."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
+
+from ._deferred import reject_deferred
+from ._native import Check
+
+if TYPE_CHECKING:
+    from ._native import _Bytes, _Change, _Consistency, _Prefer
+
+_T = TypeVar("_T")
+
+
+class Transaction:
+    """One attempt of a transaction; see `distkv.Transaction`. Reads are awaited and may run concurrently.
+    `put` and `delete` only buffer, so they are not awaited."""
+
+    __module__ = "distkv.aio"
+
+    def __init__(self, attempt: Any) -> None:
+        self._attempt = attempt
+
+    async def get(self, key: _Bytes) -> bytes | None:
+        """Returns the value of a key, or None if it is absent."""
+        return cast(bytes | None, await self._attempt.get(key))
+
+    async def get_many(self, keys: Iterable[_Bytes]) -> dict[bytes, bytes | None]:
+        """Returns a dict from each key, as bytes and in the order given, to its value or None."""
+        return cast(dict[bytes, bytes | None], await self._attempt.get_many(keys))
+
+    @overload
+    async def scan(
+        self,
+        *,
+        prefix: _Bytes | None = None,
+        start: _Bytes | None = None,
+        end: _Bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: Literal[False] = False,
+    ) -> list[tuple[bytes, bytes]]: ...
+    @overload
+    async def scan(
+        self,
+        *,
+        prefix: _Bytes | None = None,
+        start: _Bytes | None = None,
+        end: _Bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: Literal[True],
+    ) -> list[bytes]: ...
+    async def scan(
+        self,
+        *,
+        prefix: _Bytes | None = None,
+        start: _Bytes | None = None,
+        end: _Bytes | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        keys_only: bool = False,
+    ) -> list[Any]:
+        """Returns a list of the `(key, value)` pairs in a range, or with `keys_only` of its keys."""
+        scan = self._attempt.scan(
+            prefix=prefix, start=start, end=end, reverse=reverse, limit=limit, keys_only=keys_only
+        )
+        return cast(list[Any], await scan)
+
+    def put(self, key: _Bytes, value: _Bytes) -> None:
+        """Sets the value of a key when the transaction commits."""
+        self._attempt.put(key, value)
+
+    def delete(self, key: _Bytes) -> None:
+        """Deletes a key when the transaction commits."""
+        self._attempt.delete(key)
+
+
+class TransactionMethods:
+    """A base class of `distkv.aio.Client`."""
+
+    _client: Any
+
+    @overload
+    async def transact(
+        self, function: Callable[[Transaction], Awaitable[_T]], *, timeout: float | None = None
+    ) -> _T: ...
+    @overload
+    async def transact(self, function: Callable[[Transaction], _T], *, timeout: float | None = None) -> _T: ...
+    async def transact(self, function: Callable[[Transaction], Any], *, timeout: float | None = None) -> Any:
+        """Runs `function`, usually a coroutine function, in a transaction and returns its result; see
+        `distkv.Client.transact`. Cancellation commits nothing, unless the commit was already sent."""
+        attempt = self._client._begin(function, timeout)
+        while True:
+            try:
+                result = function(Transaction(attempt))
+                if inspect.isawaitable(result):
+                    result = await result
+            except Exception:
+                retry = await attempt._abort()
+                if retry is None:
+                    raise
+            else:
+                reject_deferred(result)
+                # Delivers a cancellation that was requested since the function last suspended.
+                await asyncio.sleep(0)
+                retry = await attempt._commit()
+                if retry is None:
+                    return result
+            finally:
+                attempt._close()
+            attempt = retry
+
+    async def commit(
+        self, checks: Iterable[Check], writes: Iterable[_Change], *, timeout: float | None = None
+    ) -> list[int | bool]:
+        """Applies all writes atomically if all checks hold, and returns a result per write."""
+        return cast(list[int | bool], await self._client.commit(checks, writes, timeout=timeout))
+
+    async def increment(self, key: _Bytes, by: int = 1, *, timeout: float | None = None) -> int:
+        """Atomically adds `by` to a decimal integer and returns the new value."""
+        return cast(int, await self._client.increment(key, by, timeout=timeout))
+
+    async def count(
+        self,
+        prefix: _Bytes | None = None,
+        *,
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        timeout: float | None = None,
+    ) -> int:
+        """Returns the number of keys with a prefix; without one, of all keys."""
+        return cast(int, await self._client.count(prefix, consistency=consistency, prefer=prefer, timeout=timeout))
+
+    async def delete_prefix(self, prefix: _Bytes, *, allow_all: bool = False, timeout: float | None = None) -> int:
+        """Deletes the keys with a prefix, not atomically, and returns their number."""
+        return cast(int, await self._client.delete_prefix(prefix, allow_all=allow_all, timeout=timeout))

@@ -1,0 +1,328 @@
+//! `distkv.Transaction`, and the methods `transact`, `commit` and `increment` of `distkv.Client`.
+//!
+//! The blocking retry loop is here. The asyncio one is in `distkv._aio_transaction` and uses the private methods.
+
+use std::sync::Arc;
+
+use kvcore::api::{self, Op, Result, ScanOptions};
+use pyo3::exceptions::{PyException, PyTypeError};
+use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
+use pyo3::types::{PyBytes, PyDict};
+
+use crate::client::{Client, number, object};
+use crate::errors::{guard, raise};
+use crate::handle::{Handle, Resource, get};
+use crate::{check, convert, many};
+
+impl Resource for api::Transaction {
+    const NAME: &'static str = "transaction";
+    const LOGS: bool = false;
+
+    fn close(&self) -> Result<()> {
+        api::Transaction::close(self);
+        Ok(())
+    }
+}
+
+/// One attempt of a transaction; `Client.transact` passes it to its function.
+///
+/// Reads see the transaction's own writes, which are buffered until the function returns. After that, every
+/// method raises ClosedError. Several threads may use it at once.
+#[pyclass(frozen, module = "distkv")]
+pub struct Transaction {
+    client: Client,
+    handle: Arc<Handle<api::Transaction>>,
+}
+
+impl Transaction {
+    /// Like [`Client::call`], for an operation of this attempt.
+    fn call<'py, T: Send + 'static>(
+        &self,
+        py: Python<'py>,
+        start: impl FnOnce(&api::Transaction) -> Op<T> + Send,
+        show: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let attempt = get(py, &self.handle)?;
+        self.client.call(py, move |_| start(&attempt), show)
+    }
+
+    /// Commits or aborts. The result is the next attempt, or None if there is none.
+    fn finish<'py>(
+        &self,
+        py: Python<'py>,
+        start: impl FnOnce(&api::Transaction) -> Op<Option<api::Transaction>> + Send,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let client = self.client.share();
+        self.call(py, start, move |py, next| {
+            object(py, next.map(|next| Transaction { client, handle: Handle::new(next) }))
+        })
+    }
+}
+
+#[pymethods]
+impl Transaction {
+    /// Returns the value of a key, or None if it is absent.
+    fn get<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let key = convert::bytes("key", key)?;
+            self.call(
+                py,
+                move |attempt| attempt.get(key),
+                |py, value| object(py, value.map(|value| PyBytes::new(py, &value))),
+            )
+        })
+    }
+
+    /// Returns a dict from each key, as bytes and in the order given, to its value or None.
+    fn get_many<'py>(
+        &self,
+        py: Python<'py>,
+        keys: &Bound<'py, PyAny>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let keys = many::keys(keys)?;
+            let asked = keys.clone();
+            self.call(
+                py,
+                move |attempt| attempt.get_many(asked),
+                move |py, values| {
+                    let by_key = PyDict::new(py);
+                    for (key, value) in keys.iter().zip(values) {
+                        let value = value.map(|value| PyBytes::new(py, &value));
+                        by_key.set_item(PyBytes::new(py, key), value)?;
+                    }
+                    object(py, by_key)
+                },
+            )
+        })
+    }
+
+    /// Returns a list of the `(key, value)` pairs in a range, or with `keys_only` of its keys. The arguments
+    /// are those of `Client.scan`. A concurrent insert into the range is a conflict.
+    #[pyo3(signature = (
+        *, prefix=None, start=None, end=None, reverse=false, limit=None, keys_only=false
+    ))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
+    fn scan<'py>(
+        &self,
+        py: Python<'py>,
+        prefix: Option<&Bound<'py, PyAny>>,
+        start: Option<&Bound<'py, PyAny>>,
+        end: Option<&Bound<'py, PyAny>>,
+        reverse: bool,
+        limit: Option<i64>,
+        keys_only: bool,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = ScanOptions {
+                prefix: prefix.map(|prefix| convert::bytes("prefix", prefix)).transpose()?,
+                start: start.map(|start| convert::bytes("start", start)).transpose()?,
+                end: end.map(|end| convert::bytes("end", end)).transpose()?,
+                reverse,
+                keys_only,
+                limit: limit.map(|limit| convert::number(py, "limit", limit)).transpose()?,
+                ..ScanOptions::default()
+            };
+            self.call(
+                py,
+                move |attempt| attempt.scan(options),
+                move |py, pairs| {
+                    let items = pairs.iter().map(|(key, value)| match keys_only {
+                        true => object(py, PyBytes::new(py, key)),
+                        false => object(py, (PyBytes::new(py, key), PyBytes::new(py, value))),
+                    });
+                    object(py, items.collect::<PyResult<Vec<_>>>()?)
+                },
+            )
+        })
+    }
+
+    /// Sets the value of a key when the transaction commits. Does not block.
+    fn put(
+        &self,
+        py: Python<'_>,
+        key: &Bound<'_, PyAny>,
+        value: &Bound<'_, PyAny>,
+    ) -> PyResult<()> {
+        guard(py, || {
+            let (key, value) = (convert::bytes("key", key)?, convert::bytes("value", value)?);
+            raise(py, get(py, &self.handle)?.put(key, value))
+        })
+    }
+
+    /// Deletes a key when the transaction commits. Does not block.
+    fn delete(&self, py: Python<'_>, key: &Bound<'_, PyAny>) -> PyResult<()> {
+        guard(py, || {
+            let key = convert::bytes("key", key)?;
+            raise(py, get(py, &self.handle)?.delete(key))
+        })
+    }
+
+    /// Commits. Gives the next attempt after a conflict, otherwise None.
+    fn _commit<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || self.finish(py, api::Transaction::commit))
+    }
+
+    /// Ends an attempt whose function failed. Gives the next attempt if its reads were inconsistent, otherwise None.
+    fn _abort<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || self.finish(py, api::Transaction::abort))
+    }
+
+    /// Ends the attempt without a network call.
+    fn _close(&self, py: Python<'_>) -> PyResult<()> {
+        guard(py, || self.handle.close(py))
+    }
+
+    fn __repr__(&self) -> &'static str {
+        if self.handle.is_open() { "<distkv.Transaction>" } else { "<distkv.Transaction closed>" }
+    }
+}
+
+#[pymethods]
+impl Client {
+    /// Runs `function` in a strictly serializable transaction, commits its writes, and returns its result.
+    ///
+    /// function: called with a `Transaction` on the calling thread, and again after each conflict, so it
+    ///     should have no other side effects. If it raises, nothing is committed and the exception
+    ///     propagates, unless its reads were inconsistent: then it is called again. A coroutine function
+    ///     or generator function is a TypeError.
+    /// timeout: seconds for all attempts together. ConflictError if conflicts last that long.
+    ///
+    ///     >>> revisions = db.put_many({"a": "10", "b": "0"})
+    ///     >>> def move(tx):
+    ///     ...     tx.put("a", str(int(tx.get("a")) - 5))
+    ///     ...     tx.put("b", str(int(tx.get("b")) + 5))
+    ///     ...     return tx.get("b")
+    ///     >>> db.transact(move)
+    ///     b'5'
+    #[pyo3(signature = (function, *, timeout=None))]
+    fn transact<'py>(
+        &self,
+        py: Python<'py>,
+        function: &Bound<'py, PyAny>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let mut attempt = Bound::new(py, self._begin(py, function, timeout)?)?;
+            loop {
+                let outcome = run(function, &attempt);
+                attempt.get().handle.close(py)?;
+                match outcome? {
+                    Outcome::Committed(result) => return Ok(result),
+                    Outcome::Retry(next) => attempt = next.cast_into()?,
+                }
+            }
+        })
+    }
+
+    /// Applies all writes atomically if all checks hold, and returns a result per write, as `batch` does.
+    ///
+    /// checks: `Check` objects. If one fails, nothing is written, and ConflictError has its index as `check`.
+    /// writes: `("put", key, value)` and `("delete", key)`, applied in order.
+    ///
+    ///     >>> checks = [distkv.Check.absent("user/1"), distkv.Check.absent("name/Ada")]
+    ///     >>> revisions = db.commit(checks, [("put", "user/1", "Ada"), ("put", "name/Ada", "1")])
+    ///     >>> try:
+    ///     ...     db.commit([distkv.Check.absent("name/Ada")], [("put", "user/2", "Ada")])
+    ///     ... except distkv.ConflictError as conflict:
+    ///     ...     conflict.check
+    ///     0
+    #[pyo3(signature = (checks, writes, *, timeout=None))]
+    fn commit<'py>(
+        &self,
+        py: Python<'py>,
+        checks: &Bound<'py, PyAny>,
+        writes: &Bound<'py, PyAny>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let (checks, writes) = (check::checks(checks)?, many::changes(writes)?);
+            let options = convert::options(py, timeout)?;
+            self.call(
+                py,
+                move |client| client.commit(checks, writes, options),
+                |py, results| {
+                    let results = results.into_iter().map(|changed| many::changed(py, changed));
+                    object(py, results.collect::<PyResult<Vec<_>>>()?)
+                },
+            )
+        })
+    }
+
+    /// Atomically adds `by` to a signed 64-bit integer stored as decimal text, and returns the new value.
+    /// An absent key counts as 0. InvalidArgumentError if the value is not such an integer or would overflow.
+    ///
+    ///     >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
+    ///     (1, -2, b'-2')
+    #[pyo3(signature = (key, by=1, *, timeout=None))]
+    fn increment<'py>(
+        &self,
+        py: Python<'py>,
+        key: &Bound<'py, PyAny>,
+        by: i64,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let key = convert::bytes("key", key)?;
+            let options = convert::options(py, timeout)?;
+            self.call(py, move |client| client.increment(key, by, options), number)
+        })
+    }
+
+    /// Validates the arguments of `transact` and returns the first attempt.
+    fn _begin(
+        &self,
+        py: Python<'_>,
+        function: &Bound<'_, PyAny>,
+        timeout: Option<f64>,
+    ) -> PyResult<Transaction> {
+        guard(py, || {
+            if !function.is_callable() {
+                let type_name = function.get_type().name()?;
+                let message = format!("function must be callable, not `{type_name}`");
+                return Err(PyTypeError::new_err(message));
+            }
+            let options = convert::options(py, timeout)?;
+            let connection = self.connection(py)?;
+            let first = py.detach(move || connection.client().begin_transaction(options));
+            Ok(Transaction { client: self.share(), handle: Handle::new(raise(py, first)?) })
+        })
+    }
+}
+
+enum Outcome<'py> {
+    /// The function's result.
+    Committed(Bound<'py, PyAny>),
+    /// The next attempt.
+    Retry(Bound<'py, PyAny>),
+}
+
+/// Runs the function on one attempt of a blocking client, then commits or aborts it.
+fn run<'py>(
+    function: &Bound<'py, PyAny>,
+    attempt: &Bound<'py, Transaction>,
+) -> PyResult<Outcome<'py>> {
+    static REJECT_DEFERRED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    let py = function.py();
+    match function.call1((attempt,)) {
+        Ok(result) => {
+            REJECT_DEFERRED.import(py, "distkv._deferred", "reject_deferred")?.call1((&result,))?;
+            // Ctrl-C may have arrived while the function ran native code.
+            py.check_signals()?;
+            let next = attempt.get()._commit(py)?;
+            Ok(if next.is_none() { Outcome::Committed(result) } else { Outcome::Retry(next) })
+        }
+        Err(failure) if failure.is_instance_of::<PyException>(py) => match attempt.get()._abort(py)
+        {
+            Ok(next) if next.is_none() => Err(failure),
+            Ok(next) => Ok(Outcome::Retry(next)),
+            Err(error) => {
+                error.value(py).setattr("__context__", failure.into_value(py))?;
+                Err(error)
+            }
+        },
+        // KeyboardInterrupt and SystemExit must neither wait for the network nor cause a retry.
+        Err(interrupt) => Err(interrupt),
+    }
+}
