@@ -22,9 +22,10 @@
  * any call over the network may also return DISTKV_UNAUTHENTICATED or DISTKV_PERMISSION_DENIED.
  *
  * Handles (distkv_options, distkv_node, distkv_client, distkv_scan, distkv_batch, distkv_answers,
- * distkv_future, distkv_bytes, distkv_error) are allocated by the library. Free each exactly once with its
- * _free function, when no other thread is using it; freeing NULL does nothing. Closing does not free:
- * calls on a closed handle return DISTKV_CLOSED, while using a freed handle is undefined behaviour.
+ * distkv_transaction, distkv_checks, distkv_future, distkv_bytes, distkv_error) are allocated by the
+ * library. Free each exactly once with its _free function, when no other thread is using it; freeing NULL
+ * does nothing. Closing does not free: calls on a closed handle return DISTKV_CLOSED, while using a freed
+ * handle is undefined behaviour.
  *
  * Futures: calls block until they complete. Their _async forms return a distkv_future immediately, which
  * any thread can wait for, poll, cancel or attach a callback to.
@@ -32,14 +33,14 @@
  * Bytes: inputs are copied or read during the call and never retained. The caller frees a returned
  * distkv_bytes. A returned distkv_slice is borrowed from its handle; each function documents the lifetime.
  *
- * Threads: nodes, clients and futures are thread-safe. A scan is for one thread at a time. Other handles
- * may be read concurrently, but not while another thread modifies or frees them.
+ * Threads: nodes, clients, transactions and futures are thread-safe. A scan is for one thread at a time.
+ * Other handles may be read concurrently, but not while another thread modifies or frees them.
  *
- * fork(): in the child, an inherited node, client, scan or future returns DISTKV_FORKED, and freeing it
- * does nothing, because its threads exist only in the parent. The parent is unaffected. The child can open
- * its own handles. If the parent has ever opened a node on disk, the child cannot open one, and its exit()
- * skips the exit handlers and static destructors that the parent registered. Only fork() is detected, not
- * vfork() or a raw clone(), after which only exec and _exit are allowed anyway.
+ * fork(): in the child, an inherited node, client, scan, transaction or future returns DISTKV_FORKED, and
+ * freeing it does nothing, because its threads exist only in the parent. The parent is unaffected. The
+ * child can open its own handles. If the parent has ever opened a node on disk, the child cannot open one,
+ * and its exit() skips the exit handlers and static destructors that the parent registered. Only fork() is
+ * detected, not vfork() or a raw clone(), after which only exec and _exit are allowed anyway.
  *
  * The library installs no signal handlers, never unwinds into the caller (an internal bug returns
  * DISTKV_INTERNAL), and stays loaded after dlclose().
@@ -72,7 +73,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 3
+#define DISTKV_API_VERSION 4
 
 /**
  * No error.
@@ -90,7 +91,8 @@
 #define DISTKV_NOT_FOUND 2
 
 /**
- * A conditional write failed; distkv_error_revision has the current revision.
+ * A conditional write or a check failed, or a transaction conflicted until its timeout. See
+ * distkv_error_revision and distkv_error_failed_check.
  */
 #define DISTKV_CONFLICT 3
 
@@ -257,6 +259,12 @@ typedef struct distkv_batch distkv_batch;
 typedef struct distkv_bytes distkv_bytes;
 
 /**
+ * The conditions of distkv_client_commit, indexed from 0 in the order they were added. Owned by the caller, who
+ * frees it with distkv_checks_free; it depends on no other handle. Only one thread may modify it at a time.
+ */
+typedef struct distkv_checks distkv_checks;
+
+/**
  * A client for key-value operations, through an in-process node or over the network. May be used from any
  * number of threads at once.
  */
@@ -296,6 +304,13 @@ typedef struct distkv_options distkv_options;
 typedef struct distkv_scan distkv_scan;
 
 /**
+ * One attempt of a strictly serializable transaction. It buffers writes until the commit, and its reads see
+ * them. Once it is committed or aborted, calls on it return DISTKV_CLOSED. May be used from any number of threads
+ * at once.
+ */
+typedef struct distkv_transaction distkv_transaction;
+
+/**
  * The context passed to a distkv_change callback. Owned by the library and valid until the callback returns.
  */
 typedef struct distkv_update distkv_update;
@@ -331,6 +346,15 @@ typedef void (*distkv_change)(distkv_update *update, bool found, distkv_slice va
 typedef void (*distkv_callback)(void *user_data);
 
 /**
+ * The body of a transaction. Returns NULL to commit, or an error to commit nothing: one from a failed call, or
+ * its own from distkv_error_new. The library takes ownership of that error. The function may run several times,
+ * so it should have no side effects other than setting `user_data`. It must return, and not leave by longjmp or a
+ * C++ exception. `transaction` is valid until it returns; do not commit, abort or free it.
+ */
+typedef distkv_error *(*distkv_transaction_body)(const distkv_transaction *transaction,
+                                                 void *user_data);
+
+/**
  * Receives a log record. `level` is a DISTKV_LOG_ constant; `logger` is "distkv.audit" or names a layer, as in
  * "distkv.node"; `message` is one line with control characters escaped. Both strings are NUL-terminated UTF-8,
  * valid until the callback returns. It must not leave by longjmp or a C++ exception.
@@ -351,8 +375,19 @@ extern "C" {
 const char *distkv_version(void);
 
 /**
+ * Creates an application error for a distkv_transaction_body to return. It is neither retryable nor maybe
+ * applied. Since API version 4.
+ *
+ * @param code    A negative number. The library never uses those.
+ * @param message UTF-8, NUL-terminated. Copied.
+ * @return The error, never NULL; one with DISTKV_INVALID_ARGUMENT if an argument is invalid. Thread-safe.
+ */
+distkv_error *distkv_error_new(int code,
+                               const char *message);
+
+/**
  * The error's code, one of the DISTKV_ constants; a newer library may return one that this header does not
- * know. DISTKV_OK if `error` is NULL. Thread-safe.
+ * know. Negative for an error from distkv_error_new. DISTKV_OK if `error` is NULL. Thread-safe.
  */
 int distkv_error_code(const distkv_error *error);
 
@@ -372,6 +407,12 @@ bool distkv_error_maybe_applied(const distkv_error *error);
  * NULL. Thread-safe.
  */
 uint64_t distkv_error_revision(const distkv_error *error);
+
+/**
+ * The index of the check that failed, for DISTKV_CONFLICT from distkv_client_commit; -1 for all other errors and
+ * if `error` is NULL. Thread-safe. Since API version 4.
+ */
+int64_t distkv_error_failed_check(const distkv_error *error);
 
 /**
  * Returns the human-readable message: a lowercase sentence in UTF-8 with name=`value` pairs last,
@@ -1331,6 +1372,321 @@ distkv_future *distkv_client_batch_async(const distkv_client *client,
                                          const distkv_options *options);
 
 /**
+ * Runs a function in a transaction and commits its writes atomically. After a conflict it runs the function
+ * again, until the timeout. For an asynchronous transaction, use distkv_client_begin_transaction. Since API
+ * version 4.
+ *
+ * @param body      The function. It is called on the calling thread.
+ * @param user_data Passed to it. May be NULL.
+ * @param options   Call options (timeout, which covers all attempts), NULL for the client's defaults. Read during
+ *                  the call only.
+ * @return NULL if it committed; the error that `body` returned; or as distkv_transaction_commit. Thread-safe.
+ */
+distkv_error *distkv_transact(const distkv_client *client,
+                              distkv_transaction_body body,
+                              void *user_data,
+                              const distkv_options *options);
+
+/**
+ * Begins the first attempt of a transaction whose retry loop the caller runs. End it with
+ * distkv_transaction_commit or distkv_transaction_abort. Does not block. Since API version 4.
+ *
+ * @param options     Call options (timeout, which covers all attempts), NULL for the client's defaults. Read
+ *                    during the call only.
+ * @param transaction Receives the transaction, NULL on failure. Free it with distkv_transaction_free.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT (such as a condition or a weaker consistency among the options),
+ * DISTKV_CLOSED, DISTKV_FORKED, DISTKV_INTERNAL. Thread-safe.
+ */
+distkv_error *distkv_client_begin_transaction(const distkv_client *client,
+                                              const distkv_options *options,
+                                              distkv_transaction **transaction);
+
+/**
+ * Reads a key in a transaction. An absent key is not an error. Since API version 4.
+ *
+ * @param key   1 byte to 16 KiB. Borrowed for the call.
+ * @param found Receives whether the key has a value, false on failure. May be NULL.
+ * @param value Receives the value, NULL if the key is absent and on failure; an empty value is not NULL. Free it
+ *              with distkv_bytes_free.
+ * @return As distkv_client_get; DISTKV_TOO_LARGE also above the limits of a transaction. Return the error from
+ * the body, or abort the transaction. Thread-safe.
+ */
+distkv_error *distkv_transaction_get(const distkv_transaction *transaction,
+                                     distkv_slice key,
+                                     bool *found,
+                                     distkv_bytes **value);
+
+/**
+ * Asynchronous form of distkv_transaction_get, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_value returns its result, with revision 0. Thread-safe.
+ */
+distkv_future *distkv_transaction_get_async(const distkv_transaction *transaction,
+                                            distkv_slice key);
+
+/**
+ * Reads many keys in a transaction. Since API version 4.
+ *
+ * @param keys    `count` keys, each 1 byte to 16 KiB. Borrowed for the call. May be NULL if `count` is 0.
+ * @param count   How many keys: 0 to 10,000.
+ * @param answers Receives one result per key, in order, NULL on failure. There are no per-key errors, and
+ *                revisions are 0. Free it with distkv_answers_free.
+ * @return As distkv_transaction_get.
+ */
+distkv_error *distkv_transaction_get_many(const distkv_transaction *transaction,
+                                          const distkv_slice *keys,
+                                          size_t count,
+                                          distkv_answers **answers);
+
+/**
+ * Asynchronous form of distkv_transaction_get_many, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
+ */
+distkv_future *distkv_transaction_get_many_async(const distkv_transaction *transaction,
+                                                 const distkv_slice *keys,
+                                                 size_t count);
+
+/**
+ * Reads a whole key range in a transaction. The commit conflicts if a key in the part that was read has been
+ * added, changed or deleted since. Since API version 4.
+ *
+ * @param options The scan's settings (prefix, start, end, reverse, limit, keys_only), NULL for all keys. Read
+ *                during the call only.
+ * @param answers Receives all pairs, in order, NULL on failure. distkv_answers_key and distkv_answers_value read
+ *                them; revisions are 0. Free it with distkv_answers_free.
+ * @return As distkv_transaction_get.
+ */
+distkv_error *distkv_transaction_scan(const distkv_transaction *transaction,
+                                      const distkv_options *options,
+                                      distkv_answers **answers);
+
+/**
+ * Asynchronous form of distkv_transaction_scan, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
+ */
+distkv_future *distkv_transaction_scan_async(const distkv_transaction *transaction,
+                                             const distkv_options *options);
+
+/**
+ * Buffers a put until the commit. Does not block. Since API version 4.
+ *
+ * @param key   1 byte to 16 KiB. Copied.
+ * @param value 0 bytes to 8 MiB. Copied.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE, DISTKV_CLOSED, DISTKV_FORKED. After a failure the
+ * commit fails too. Thread-safe.
+ */
+distkv_error *distkv_transaction_put(const distkv_transaction *transaction,
+                                     distkv_slice key,
+                                     distkv_slice value);
+
+/**
+ * Buffers a delete until the commit. Does not block. Since API version 4.
+ *
+ * @param key 1 byte to 16 KiB. Copied.
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_delete(const distkv_transaction *transaction, distkv_slice key);
+
+/**
+ * Commits a transaction from distkv_client_begin_transaction. The handle must still be freed. Since API version 4.
+ *
+ * @param next Receives NULL if the transaction committed, and on failure. After a conflict it receives the next
+ *             attempt: repeat the reads and writes on it, and free it with distkv_transaction_free.
+ * @return As distkv_client_put; DISTKV_CONFLICT if conflicts last until the timeout; DISTKV_UNSUPPORTED below
+ * feature level 3; the error of an earlier failed write. Thread-safe.
+ */
+distkv_error *distkv_transaction_commit(const distkv_transaction *transaction,
+                                        distkv_transaction **next);
+
+/**
+ * Asynchronous form of distkv_transaction_commit. The transaction may be freed before the future completes. Since
+ * API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_transaction returns its result. Thread-safe.
+ */
+distkv_future *distkv_transaction_commit_async(const distkv_transaction *transaction);
+
+/**
+ * Ends a transaction from distkv_client_begin_transaction without writing, and checks that its reads were
+ * consistent. Call it before acting on a failure that depends on those reads. The handle must still be freed.
+ * Since API version 4.
+ *
+ * @param next Receives NULL if the reads were consistent, and on failure. Otherwise it receives the next attempt,
+ *             as from distkv_transaction_commit.
+ * @return As distkv_client_get; DISTKV_CONFLICT if conflicts last until the timeout. Thread-safe.
+ */
+distkv_error *distkv_transaction_abort(const distkv_transaction *transaction,
+                                       distkv_transaction **next);
+
+/**
+ * Asynchronous form of distkv_transaction_abort. The transaction may be freed before the future completes. Since
+ * API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_transaction returns its result. Thread-safe.
+ */
+distkv_future *distkv_transaction_abort_async(const distkv_transaction *transaction);
+
+/**
+ * Frees a transaction without blocking. If no commit was started, nothing is written. NULL does nothing; neither
+ * does a transaction created before a fork, in the child. No other thread may be using the handle. Since API
+ * version 4.
+ */
+void distkv_transaction_free(distkv_transaction *transaction);
+
+/**
+ * Creates an empty list of checks; never NULL. Free it with distkv_checks_free. Thread-safe. Since API version 4.
+ */
+distkv_checks *distkv_checks_new(void);
+
+/**
+ * Adds a check that a key has a revision. Since API version 4.
+ *
+ * @param key      1 byte to 16 KiB. Copied.
+ * @param revision The expected revision; 0 for an absent key.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; the list is unchanged on failure.
+ * distkv_client_commit validates the list as a whole. For one thread at a time.
+ */
+distkv_error *distkv_checks_revision(distkv_checks *checks, distkv_slice key, uint64_t revision);
+
+/**
+ * Adds a check that a key is absent. Since API version 4.
+ *
+ * @param key 1 byte to 16 KiB. Copied.
+ * @return As distkv_checks_revision.
+ */
+distkv_error *distkv_checks_absent(distkv_checks *checks, distkv_slice key);
+
+/**
+ * Adds a check that a range holds no keys except those that revision checks of the same commit name. Since API
+ * version 4.
+ *
+ * @param start Inclusive, at most 16 KiB, empty for unbounded. Copied.
+ * @param end   Exclusive, at most 16 KiB, empty for unbounded. Copied.
+ * @return As distkv_checks_revision.
+ */
+distkv_error *distkv_checks_range(distkv_checks *checks,
+                                  distkv_slice start,
+                                  distkv_slice end);
+
+/**
+ * Adds a range check for all keys with a prefix. Since API version 4.
+ *
+ * @param prefix At most 16 KiB, empty for all keys. Copied.
+ * @return As distkv_checks_revision.
+ */
+distkv_error *distkv_checks_prefix(distkv_checks *checks, distkv_slice prefix);
+
+/**
+ * Frees a list of checks. NULL does nothing. No other thread may be using it. Since API version 4.
+ */
+void distkv_checks_free(distkv_checks *checks);
+
+/**
+ * Applies all writes atomically, across partitions, if all checks hold. Since API version 4.
+ *
+ * @param checks  Up to 10,000 key checks and 256 range checks; there may be none. Read during the call only.
+ * @param writes  The puts and deletes; there may be none. Read during the call only.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param answers Receives one result per write, as from distkv_client_batch but without per-key errors; NULL on
+ *                failure. Free it with distkv_answers_free. May be NULL.
+ * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 3; DISTKV_CONFLICT if a check fails, in
+ * which case nothing is written and distkv_error_failed_check has its index. Thread-safe.
+ */
+distkv_error *distkv_client_commit(const distkv_client *client,
+                                   const distkv_checks *checks,
+                                   const distkv_batch *writes,
+                                   const distkv_options *options,
+                                   distkv_answers **answers);
+
+/**
+ * Asynchronous form of distkv_client_commit, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_answers returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_commit_async(const distkv_client *client,
+                                          const distkv_checks *checks,
+                                          const distkv_batch *writes,
+                                          const distkv_options *options);
+
+/**
+ * Atomically adds to the decimal integer stored in a key. An absent key counts as 0. Since API version 4.
+ *
+ * @param key     1 byte to 16 KiB. Borrowed for the call.
+ * @param by      The amount to add; may be negative.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param value   Receives the new value, 0 on failure. May be NULL.
+ * @return As distkv_client_put; DISTKV_INVALID_ARGUMENT also if the stored value is not a decimal integer or
+ * the sum overflows; DISTKV_UNSUPPORTED below feature level 3. Thread-safe.
+ */
+distkv_error *distkv_client_increment(const distkv_client *client,
+                                      distkv_slice key,
+                                      int64_t by,
+                                      const distkv_options *options,
+                                      int64_t *value);
+
+/**
+ * Asynchronous form of distkv_client_increment, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_increment_async(const distkv_client *client,
+                                             distkv_slice key,
+                                             int64_t by,
+                                             const distkv_options *options);
+
+/**
+ * Counts the keys with a prefix. Like a scan, it does not read from a single point in time. Since API version 4.
+ *
+ * @param prefix  At most 16 KiB, empty for all keys. Borrowed for the call.
+ * @param options Call options (consistency, prefer; timeout, which applies to each page), NULL for the client's
+ *                defaults. Read during the call only.
+ * @param count   Receives the number of keys, 0 on failure.
+ * @return As distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_count(const distkv_client *client,
+                                  distkv_slice prefix,
+                                  const distkv_options *options,
+                                  uint64_t *count);
+
+/**
+ * Asynchronous form of distkv_client_count, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_count_async(const distkv_client *client,
+                                         distkv_slice prefix,
+                                         const distkv_options *options);
+
+/**
+ * Deletes the keys with a prefix. Not atomic: after a failure, some of them may be deleted. Since API version 4.
+ *
+ * @param prefix    At most 16 KiB. Borrowed for the call.
+ * @param allow_all Whether the prefix may be empty, which deletes every key.
+ * @param options   Call options (timeout, which applies to each page), NULL for the client's defaults. Read
+ *                  during the call only.
+ * @param count     Receives the number of deleted keys, 0 on failure. May be NULL.
+ * @return As distkv_client_put; DISTKV_INVALID_ARGUMENT also for an empty prefix without `allow_all`.
+ * Thread-safe.
+ */
+distkv_error *distkv_client_delete_prefix(const distkv_client *client,
+                                          distkv_slice prefix,
+                                          bool allow_all,
+                                          const distkv_options *options,
+                                          uint64_t *count);
+
+/**
+ * Asynchronous form of distkv_client_delete_prefix, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_delete_prefix_async(const distkv_client *client,
+                                                 distkv_slice prefix,
+                                                 bool allow_all,
+                                                 const distkv_options *options);
+
+/**
  * Returns the status of the responding node and its cluster as a JSON object {"node", "cluster", "address",
  * "version", "epoch", "partitions", "replication_factor", "replicas", "leaders", "leaderless", "lagging",
  * "moves", "under_replicated", "durable", "damaged", "full", "leaving", "metadata_leader", "stuck", ..}; later
@@ -1836,7 +2192,7 @@ distkv_error *distkv_future_get_revision(const distkv_future *future,
                                          uint64_t *revision);
 
 /**
- * Takes the result of distkv_client_get_async. Blocks until the future is complete.
+ * Takes the result of distkv_client_get_async or distkv_transaction_get_async. Blocks until the future is complete.
  *
  * @param found    Receives whether the key has a value, false on failure. May be NULL.
  * @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not NULL.
@@ -1860,8 +2216,9 @@ distkv_error *distkv_future_get_existed(const distkv_future *future,
                                         bool *existed);
 
 /**
- * Takes the result of distkv_client_get_many_async, distkv_client_put_many_async, distkv_client_batch_async or
- * distkv_scan_next_many_async. Blocks until the future is complete.
+ * Takes the result of distkv_client_get_many_async, distkv_client_put_many_async, distkv_client_batch_async,
+ * distkv_client_commit_async, distkv_scan_next_many_async, distkv_transaction_get_many_async or
+ * distkv_transaction_scan_async. Blocks until the future is complete.
  *
  * @param answers Receives the answers, NULL on failure. Free them with distkv_answers_free.
  * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -1894,6 +2251,37 @@ distkv_error *distkv_future_get_json(const distkv_future *future,
  */
 distkv_error *distkv_future_get_text(const distkv_future *future,
                                      distkv_bytes **text);
+
+/**
+ * Takes the result of distkv_client_increment_async. Blocks until the future is complete. Since API version 4.
+ *
+ * @param value Receives the new value, 0 on failure. May be NULL.
+ * @return As distkv_client_increment; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+ */
+distkv_error *distkv_future_get_integer(const distkv_future *future,
+                                        int64_t *value);
+
+/**
+ * Takes the result of distkv_client_count_async or distkv_client_delete_prefix_async. Blocks until the future is
+ * complete. Since API version 4.
+ *
+ * @param count Receives the number of keys, 0 on failure. May be NULL.
+ * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+ * Thread-safe.
+ */
+distkv_error *distkv_future_get_count(const distkv_future *future,
+                                      uint64_t *count);
+
+/**
+ * Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
+ * is complete. Since API version 4.
+ *
+ * @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
+ * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+ * Thread-safe.
+ */
+distkv_error *distkv_future_get_transaction(const distkv_future *future,
+                                            distkv_transaction **next);
 
 /**
  * Cancels a call: its future fails with DISTKV_CANCELLED unless it is already complete. A write already sent

@@ -11,11 +11,11 @@
 /// `error()` ask instead. That is all there is to exceptions: with -fno-exceptions the same programs compile, and
 /// `value()` ends the process where it would have thrown.
 ///
-/// Handles (node, client, scan, batch, future) can be moved, not copied, and free what they hold. One that was moved
-/// from answers errc::invalid_argument. What they give (bytes, value) can be copied, and outlives them.
+/// Handles (node, client, scan, batch, checks, future) can be moved, not copied, and free what they hold. One that was
+/// moved from answers errc::invalid_argument. What they give (bytes, value) can be copied, and outlives them.
 ///
 /// Threads: nodes, clients and futures may be used from any number of threads at once, but not be moved or destroyed
-/// meanwhile. A scan or batch is for one thread at a time.
+/// meanwhile. A scan, batch or list of checks is for one thread at a time.
 ///
 /// fork(): handles made before a fork answer errc::forked in the child; it opens its own.
 
@@ -32,5 +32,6 @@
 #include "distkv/node.hpp"
 #include "distkv/options.hpp"
 #include "distkv/scan.hpp"
+#include "distkv/transaction.hpp"
 
 #endif

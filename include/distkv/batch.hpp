@@ -5,8 +5,10 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <iterator>
 #include <memory>
 #include <optional>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -15,8 +17,8 @@
 
 namespace distkv {
 
-/// Changes that are to be made together by client::batch, in the order in which they were added: up to 10,000, and 16
-/// MiB with 64 bytes for each.
+/// Changes that are to be made together by client::batch or client::commit, in the order in which they were added: up
+/// to 10,000, and 16 MiB with 64 bytes for each.
 class batch {
 public:
     batch() : handle_(distkv_batch_new()) {}
@@ -50,6 +52,32 @@ template <class T>
 using answers = std::vector<result<T>>;
 
 namespace detail {
+
+/// The range itself; or its elements, if it makes them as it goes and they would be gone.
+template <class Range>
+decltype(auto) kept(const Range &range)
+{
+    using element = decltype(*std::begin(range));
+    if constexpr (std::is_reference_v<element>) {
+        return (range);
+    } else {
+        std::vector<std::decay_t<element>> all;
+        for (auto &&one : range) {
+            all.push_back(std::forward<decltype(one)>(one));
+        }
+        return all;
+    }
+}
+
+template <class Keys>
+std::vector<distkv_slice> to_slices(const Keys &keys)
+{
+    std::vector<distkv_slice> slices;
+    for (const auto &key : keys) {
+        slices.push_back(slice(key));
+    }
+    return slices;
+}
 
 using shared_answers = std::shared_ptr<distkv_answers>;
 
@@ -96,6 +124,14 @@ result<answers<T>> take_answers(const distkv_future *from)
     distkv_answers *answers = nullptr;
     distkv_error *failure = distkv_future_get_answers(from, &answers);
     return to_answers<T>(failure, answers);
+}
+
+template <class T, result<T> (*Convert)(distkv_error *, distkv_answers *)>
+result<T> take_converted(const distkv_future *from)
+{
+    distkv_answers *answers = nullptr;
+    distkv_error *failure = distkv_future_get_answers(from, &answers);
+    return Convert(failure, answers);
 }
 
 } // namespace detail

@@ -23,13 +23,14 @@
 #include "options.hpp"
 #include "scan.hpp"
 #include "settings.hpp"
+#include "transaction.hpp"
 
 namespace distkv {
 
 /// A client: the verbs, over a node in this process (node::client) or over the network. Keys have 1 byte to 16 KiB,
 /// values up to 8 MiB. A change is safe on a majority of the key's replicas when its call returns.
-/// The methods for users, roles and tokens are in access.hpp.
-class client : public detail::access_methods<client> {
+/// The methods for users, roles and tokens are in access.hpp; transact, commit and increment in transaction.hpp.
+class client : public detail::access_methods<client>, public detail::transaction_methods<client> {
 public:
     /// Connects to a cluster, and blocks until a member has answered. `endpoints` are members to ask, "HOST:PORT",
     /// several separated by commas. The timeout (default: 5 s) is also that of the client's calls.
@@ -142,8 +143,8 @@ public:
     template <class Keys = std::initializer_list<slice>>
     result<answers<std::optional<value>>> get_many(const Keys &keys, const read_options &options = {}) const
     {
-        const auto &all = kept(keys);
-        std::vector<distkv_slice> slices = to_slices(all);
+        const auto &all = detail::kept(keys);
+        std::vector<distkv_slice> slices = detail::to_slices(all);
         distkv_answers *found = nullptr;
         distkv_error *failure = detail::settings(options).call([&](const distkv_options *settings) {
             return distkv_client_get_many(handle(), slices.data(), slices.size(), settings, &found);
@@ -153,8 +154,8 @@ public:
     template <class Keys = std::initializer_list<slice>>
     future<answers<std::optional<value>>> get_many_async(const Keys &keys, const read_options &options = {}) const
     {
-        const auto &all = kept(keys);
-        std::vector<distkv_slice> slices = to_slices(all);
+        const auto &all = detail::kept(keys);
+        std::vector<distkv_slice> slices = detail::to_slices(all);
         return detail::begin(options, detail::take_answers<std::optional<value>>, [&](const distkv_options *settings) {
             return distkv_client_get_many_async(handle(), slices.data(), slices.size(), settings);
         });
@@ -165,7 +166,7 @@ public:
     template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
     result<answers<std::uint64_t>> put_many(const Pairs &pairs, time_limit timeout = {}) const
     {
-        const auto &all = kept(pairs);
+        const auto &all = detail::kept(pairs);
         auto [keys, values] = to_columns(all);
         distkv_answers *put = nullptr;
         distkv_error *failure = detail::settings(timeout).call([&, &keys = keys, &values = values](auto *settings) {
@@ -176,7 +177,7 @@ public:
     template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
     future<answers<std::uint64_t>> put_many_async(const Pairs &pairs, time_limit timeout = {}) const
     {
-        const auto &all = kept(pairs);
+        const auto &all = detail::kept(pairs);
         auto [keys, values] = to_columns(all);
         return detail::begin(
             timeout, detail::take_answers<std::uint64_t>, [&, &keys = keys, &values = values](auto *settings) {
@@ -209,6 +210,39 @@ public:
         distkv_error *failure = detail::settings(options).call(
             [&](const distkv_options *settings) { return distkv_client_scan(handle(), settings, &begun); });
         return detail::outcome(failure, distkv::scan(begun));
+    }
+
+    /// The number of keys with a prefix; by default, of all keys. It reads like a scan, and the timeout applies to each
+    /// page.
+    result<std::uint64_t> count(slice prefix = {}, const read_options &options = {}) const
+    {
+        std::uint64_t keys = 0;
+        distkv_error *failure = detail::settings(options).call(
+            [&](const distkv_options *settings) { return distkv_client_count(handle(), prefix, settings, &keys); });
+        return detail::outcome(failure, keys);
+    }
+    future<std::uint64_t> count_async(slice prefix = {}, const read_options &options = {}) const
+    {
+        return detail::begin(options, take_count, [&](const distkv_options *settings) {
+            return distkv_client_count_async(handle(), prefix, settings);
+        });
+    }
+
+    /// Removes the keys with a prefix and returns their number. Not atomic: after a failure, some may be removed. An
+    /// empty prefix removes every key, and needs `allow_all`. The timeout applies to each page.
+    result<std::uint64_t> erase_prefix(slice prefix, bool allow_all = false, time_limit timeout = {}) const
+    {
+        std::uint64_t keys = 0;
+        distkv_error *failure = detail::settings(timeout).call([&](const distkv_options *settings) {
+            return distkv_client_delete_prefix(handle(), prefix, allow_all, settings, &keys);
+        });
+        return detail::outcome(failure, keys);
+    }
+    future<std::uint64_t> erase_prefix_async(slice prefix, bool allow_all = false, time_limit timeout = {}) const
+    {
+        return detail::begin(timeout, take_count, [&](const distkv_options *settings) {
+            return distkv_client_delete_prefix_async(handle(), prefix, allow_all, settings);
+        });
     }
 
     // Administration. What is told is JSON, whose fields distkv.h lists at the function of the same name.
@@ -322,32 +356,6 @@ public:
     distkv_client *handle() const noexcept { return handle_.get(); }
 
 private:
-    /// The range itself; or its elements, if it makes them as it goes and they would be gone.
-    template <class Range>
-    static decltype(auto) kept(const Range &range)
-    {
-        using element = decltype(*std::begin(range));
-        if constexpr (std::is_reference_v<element>) {
-            return (range);
-        } else {
-            std::vector<std::decay_t<element>> all;
-            for (auto &&one : range) {
-                all.push_back(std::forward<decltype(one)>(one));
-            }
-            return all;
-        }
-    }
-
-    template <class Keys>
-    static std::vector<distkv_slice> to_slices(const Keys &keys)
-    {
-        std::vector<distkv_slice> slices;
-        for (const auto &key : keys) {
-            slices.push_back(slice(key));
-        }
-        return slices;
-    }
-
     /// The keys and the values of pairs.
     template <class Pairs>
     static std::pair<std::vector<distkv_slice>, std::vector<distkv_slice>> to_columns(const Pairs &pairs)
@@ -426,6 +434,10 @@ private:
         bool existed = false;
         distkv_error *failure = distkv_future_get_existed(from, &existed);
         return detail::outcome(failure, existed);
+    }
+    static result<std::uint64_t> take_count(const distkv_future *from)
+    {
+        return detail::take_number<std::uint64_t, distkv_future_get_count>(from);
     }
     static result<std::string> take_json(const distkv_future *from)
     {

@@ -3,10 +3,12 @@
 #ifndef DISTKV_ERROR_HPP
 #define DISTKV_ERROR_HPP
 
+#include <cstddef>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
 #include <memory>
+#include <optional>
 #include <stdexcept>
 #include <utility>
 #include <variant>
@@ -59,6 +61,12 @@ public:
     /// For errc::conflict the revision in force, 0 for an absent key; else 0.
     std::uint64_t revision() const noexcept { return revision_; }
 
+    /// For errc::conflict from client::commit, the index of the check that failed; else nothing.
+    std::optional<std::size_t> failed_check() const noexcept
+    {
+        return failed_check_ >= 0 ? std::optional<std::size_t>(failed_check_) : std::nullopt;
+    }
+
 private:
     struct free {
         void operator()(distkv_error *error) const noexcept { distkv_error_free(error); }
@@ -69,12 +77,15 @@ private:
           code_(static_cast<errc>(distkv_error_code(from.get()))),
           retryable_(distkv_error_retryable(from.get())),
           maybe_applied_(distkv_error_maybe_applied(from.get())),
+          failed_check_(static_cast<std::int16_t>(distkv_error_failed_check(from.get()))),
           revision_(distkv_error_revision(from.get()))
     {}
 
     errc code_ = errc::ok;
     bool retryable_ = false;
     bool maybe_applied_ = false;
+    /// Fills the padding, so that the size and offsets of this class are unchanged. A commit has at most 10,256 checks.
+    std::int16_t failed_check_ = -1;
     std::uint64_t revision_ = 0;
 };
 

@@ -109,6 +109,14 @@ result<std::string> take_string(const distkv_future *from)
     return outcome(failure, to_text(text));
 }
 
+template <class Number, distkv_error *(*Get)(const distkv_future *, Number *)>
+result<Number> take_number(const distkv_future *from)
+{
+    Number number = 0;
+    distkv_error *failure = Get(from, &number);
+    return outcome(failure, number);
+}
+
 } // namespace detail
 } // namespace distkv
 

@@ -191,7 +191,7 @@ pub(crate) fn number(consistency: Consistency) -> c_int {
 }
 
 /// A copy of where a scan begins or ends. No key is empty, so nothing is lost by an empty one meaning none.
-fn bound(from: distkv_slice, name: &'static str) -> Result<Option<Bytes>> {
+pub(crate) fn bound(from: distkv_slice, name: &'static str) -> Result<Option<Bytes>> {
     Ok(Some(bytes::copy(from, name, KEY_BYTES)?).filter(|bound| !bound.is_empty()))
 }
 

@@ -3,7 +3,7 @@
 
 use std::ffi::{CString, c_char, c_int};
 
-use kvcore::api::Error;
+use kvcore::api::{Error, Kind};
 
 use crate::{bytes, guard, handles};
 
@@ -13,7 +13,8 @@ pub const DISTKV_OK: c_int = 0;
 pub const DISTKV_INVALID_ARGUMENT: c_int = 1;
 /// An administrative object does not exist. A missing key is not an error.
 pub const DISTKV_NOT_FOUND: c_int = 2;
-/// A conditional write failed; distkv_error_revision has the current revision.
+/// A conditional write or a check failed, or a transaction conflicted until its timeout. See
+/// distkv_error_revision and distkv_error_failed_check.
 pub const DISTKV_CONFLICT: c_int = 3;
 /// A size or count exceeds its limit; the message gives both.
 pub const DISTKV_TOO_LARGE: c_int = 4;
@@ -52,21 +53,52 @@ pub const DISTKV_SESSION_EXPIRED: c_int = 19;
 /// handle. May be read from any thread.
 pub struct distkv_error {
     error: Error,
+    /// That of the error's kind, or an application's own.
+    code: c_int,
     message: CString,
 }
 
 impl distkv_error {
     pub(crate) fn new(error: Error) -> distkv_error {
         let message = bytes::for_c(error.to_string());
-        distkv_error { error, message }
+        let code = c_int::try_from(error.kind().code()).unwrap_or(DISTKV_INTERNAL);
+        distkv_error { error, code, message }
     }
 }
 
+impl From<Error> for distkv_error {
+    fn from(error: Error) -> distkv_error {
+        distkv_error::new(error)
+    }
+}
+
+/// Creates an application error for a distkv_transaction_body to return. It is neither retryable nor maybe
+/// applied. Since API version 4.
+///
+/// @param code    A negative number. The library never uses those.
+/// @param message UTF-8, NUL-terminated. Copied.
+/// @return The error, never NULL; one with DISTKV_INVALID_ARGUMENT if an argument is invalid. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_error_new(code: c_int, message: *const c_char) -> *mut distkv_error {
+    let created = guard::catch(|| {
+        if code >= 0 {
+            let why = "an application's error code must be negative";
+            return Err(Error::new(Kind::InvalidArgument, why).with("code", code));
+        }
+        let message = bytes::for_c(bytes::text(message, "message")?);
+        let error = Error::new(Kind::InvalidArgument, "application error");
+        Ok(distkv_error { error, code, message })
+    });
+    handles::give(created.unwrap_or_else(distkv_error::new))
+}
+
 /// The error's code, one of the DISTKV_ constants; a newer library may return one that this header does not
-/// know. DISTKV_OK if `error` is NULL. Thread-safe.
+/// know. Negative for an error from distkv_error_new. DISTKV_OK if `error` is NULL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_code(error: *const distkv_error) -> c_int {
-    read(error, DISTKV_OK, |error| c_int::try_from(error.kind().code()).unwrap_or(DISTKV_INTERNAL))
+    guard::answer(DISTKV_OK, || {
+        handles::look_if_any(error, |error| error.map_or(DISTKV_OK, |error| error.code))
+    })
 }
 
 /// Whether the same call may succeed if made again. false if `error` is NULL. Thread-safe.
@@ -87,6 +119,13 @@ pub extern "C" fn distkv_error_maybe_applied(error: *const distkv_error) -> bool
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_error_revision(error: *const distkv_error) -> u64 {
     read(error, 0, |error| error.revision().unwrap_or(0))
+}
+
+/// The index of the check that failed, for DISTKV_CONFLICT from distkv_client_commit; -1 for all other errors and
+/// if `error` is NULL. Thread-safe. Since API version 4.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_error_failed_check(error: *const distkv_error) -> i64 {
+    read(error, -1, |error| error.failed_check().and_then(|at| at.try_into().ok()).unwrap_or(-1))
 }
 
 /// Returns the human-readable message: a lowercase sentence in UTF-8 with name=`value` pairs last,

@@ -16,6 +16,7 @@ use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::handles::{Out, Slot, UserData};
 use crate::node::distkv_node;
+use crate::transaction::distkv_transaction;
 use crate::{guard, handles};
 
 /// An asynchronous call and its result. Every _async function returns a future immediately, never NULL, and
@@ -156,7 +157,7 @@ pub extern "C" fn distkv_future_get_revision(
     })
 }
 
-/// Takes the result of distkv_client_get_async. Blocks until the future is complete.
+/// Takes the result of distkv_client_get_async or distkv_transaction_get_async. Blocks until the future is complete.
 ///
 /// @param found    Receives whether the key has a value, false on failure. May be NULL.
 /// @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not NULL.
@@ -200,8 +201,9 @@ pub extern "C" fn distkv_future_get_existed(
     })
 }
 
-/// Takes the result of distkv_client_get_many_async, distkv_client_put_many_async, distkv_client_batch_async or
-/// distkv_scan_next_many_async. Blocks until the future is complete.
+/// Takes the result of distkv_client_get_many_async, distkv_client_put_many_async, distkv_client_batch_async,
+/// distkv_client_commit_async, distkv_scan_next_many_async, distkv_transaction_get_many_async or
+/// distkv_transaction_scan_async. Blocks until the future is complete.
 ///
 /// @param answers Receives the answers, NULL on failure. Free them with distkv_answers_free.
 /// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -253,6 +255,62 @@ pub extern "C" fn distkv_future_get_text(
     guard::call(|| {
         let out = Out::required(text, "text", ptr::null_mut())?;
         out.set(handles::give(distkv_bytes::new(distkv_future::take::<String>(future)?.into())));
+        Ok(())
+    })
+}
+
+/// Takes the result of distkv_client_increment_async. Blocks until the future is complete. Since API version 4.
+///
+/// @param value Receives the new value, 0 on failure. May be NULL.
+/// @return As distkv_client_increment; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_integer(
+    future: *const distkv_future,
+    value: *mut i64,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::optional(value, 0);
+        out.set(distkv_future::take::<i64>(future)?);
+        Ok(())
+    })
+}
+
+/// A number of keys. It has its own type so that it cannot be taken as a revision.
+pub(crate) struct Count(pub(crate) u64);
+
+/// Takes the result of distkv_client_count_async or distkv_client_delete_prefix_async. Blocks until the future is
+/// complete. Since API version 4.
+///
+/// @param count Receives the number of keys, 0 on failure. May be NULL.
+/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+/// Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_count(
+    future: *const distkv_future,
+    count: *mut u64,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::optional(count, 0);
+        out.set(distkv_future::take::<Count>(future)?.0);
+        Ok(())
+    })
+}
+
+/// Takes the result of distkv_transaction_commit_async or distkv_transaction_abort_async. Blocks until the future
+/// is complete. Since API version 4.
+///
+/// @param next Receives the next attempt after a conflict, otherwise NULL. Free it with distkv_transaction_free.
+/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+/// Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_transaction(
+    future: *const distkv_future,
+    next: *mut *mut distkv_transaction,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::required(next, "next", ptr::null_mut())?;
+        let attempt = distkv_future::take::<Option<distkv_transaction>>(future)?;
+        out.set(attempt.map_or(ptr::null_mut(), handles::give));
         Ok(())
     })
 }

@@ -48,6 +48,12 @@ pub mod answers;
 
 pub mod many;
 
+pub mod transaction;
+
+pub mod commit;
+pub mod increment;
+pub mod prefix;
+
 pub mod administration;
 
 pub mod access;

@@ -15,7 +15,7 @@ use crate::handles::Out;
 use crate::options::distkv_options;
 use crate::{bytes, guard, handles};
 
-const KEYS_TO_READ: Array = Array {
+pub(crate) const KEYS_TO_READ: Array = Array {
     name: "keys",
     one: "key",
     most: READ_KEYS,
@@ -40,7 +40,7 @@ const VALUES_TO_PUT: Array = Array {
 /// An ordered list of puts and deletes. Owned by the caller, who frees it with distkv_batch_free; it depends on
 /// no other handle. Only one thread may modify it at a time.
 pub struct distkv_batch {
-    changes: Vec<Change>,
+    pub(crate) changes: Vec<Change>,
     /// Of all changes together, as the limit counts them.
     bytes: usize,
 }

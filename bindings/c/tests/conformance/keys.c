@@ -138,8 +138,7 @@ void delete(struct call *call)
     came_to_existed(call, existed);
 }
 
-/* The elements of a list, or of each of its elements the one at that place. NULL if there are none. */
-static distkv_slice *slices(struct call *call, const cJSON *list, int place)
+distkv_slice *slices(struct call *call, const cJSON *list, int place)
 {
     distkv_slice *all = calloc((size_t)cJSON_GetArraySize(list) + 1, sizeof *all);
     const cJSON *item;
@@ -185,11 +184,10 @@ void put_many(struct call *call)
     free(values);
 }
 
-void send_batch(struct call *call)
+static distkv_batch *read_batch(struct call *call, const char *name)
 {
-    const cJSON *list = argument(call, "changes"), *change;
+    const cJSON *list = argument(call, name), *change;
     distkv_batch *batch = distkv_batch_new();
-    distkv_answers *answers;
     cJSON_ArrayForEach(change, list) {
         const char *what = cJSON_GetStringValue(cJSON_GetArrayItem(change, 0));
         distkv_slice key = slice(call, cJSON_GetArrayItem(change, 1));
@@ -205,6 +203,13 @@ void send_batch(struct call *call)
             impossible(call, "there is no such change:", what);
         }
     }
+    return batch;
+}
+
+void send_batch(struct call *call)
+{
+    distkv_batch *batch = read_batch(call, "changes");
+    distkv_answers *answers;
     if (ready(call) && call->begun) {
         leave_to(call, distkv_client_batch_async(call->client, batch, call->options), take_answers);
     } else if (ready(call)) {
@@ -212,6 +217,17 @@ void send_batch(struct call *call)
         came_to_answers(call, answers);
     }
     distkv_batch_free(batch);
+}
+
+cJSON *scanned(distkv_slice key, distkv_slice value, bool keys_only)
+{
+    if (keys_only) {
+        return shown(key.data, key.len);
+    }
+    cJSON *pair = cJSON_CreateArray();
+    cJSON_AddItemToArray(pair, shown(key.data, key.len));
+    cJSON_AddItemToArray(pair, shown(value.data, value.len));
+    return pair;
 }
 
 void scan(struct call *call)
@@ -229,14 +245,7 @@ void scan(struct call *call)
     for (; call->error == NULL && found && left > 0; left--) {
         call->error = distkv_scan_next(scan, &found, &key, &value, NULL);
         if (found) {
-            cJSON *one = shown(key.data, key.len);
-            if (!keys_only) {
-                cJSON *pair = cJSON_CreateArray();
-                cJSON_AddItemToArray(pair, one);
-                cJSON_AddItemToArray(pair, shown(value.data, value.len));
-                one = pair;
-            }
-            cJSON_AddItemToArray(call->value, one);
+            cJSON_AddItemToArray(call->value, scanned(key, value, keys_only));
         }
     }
     distkv_scan_free(scan);
@@ -276,5 +285,103 @@ void update(struct call *call)
         call->error =
             distkv_client_update(call->client, key, change, &more, call->options, &revision);
         call->value = revision != 0 ? cJSON_CreateNumber((double)revision) : NULL;
+    }
+}
+
+static distkv_checks *read_checks(struct call *call)
+{
+    const cJSON *list = argument(call, "checks"), *check;
+    distkv_checks *checks = distkv_checks_new();
+    cJSON_ArrayForEach(check, list) {
+        const char *what = cJSON_GetStringValue(cJSON_GetArrayItem(check, 0));
+        distkv_slice first = slice(call, cJSON_GetArrayItem(check, 1));
+        const cJSON *second = cJSON_GetArrayItem(check, 2);
+        if (call->error != NULL || what == NULL) {
+            break;
+        }
+        if (strcmp(what, "revision") == 0 && cJSON_IsNumber(second)) {
+            call->error = distkv_checks_revision(checks, first, (uint64_t)second->valuedouble);
+        } else if (strcmp(what, "absent") == 0) {
+            call->error = distkv_checks_absent(checks, first);
+        } else if (strcmp(what, "range") == 0) {
+            distkv_slice end = cJSON_IsNull(second) ? (distkv_slice){NULL, 0} : slice(call, second);
+            call->error = distkv_checks_range(checks, first, end);
+        } else if (strcmp(what, "prefix") == 0) {
+            call->error = distkv_checks_prefix(checks, first);
+        } else {
+            impossible(call, "unknown check", what);
+        }
+    }
+    return checks;
+}
+
+void commit(struct call *call)
+{
+    distkv_checks *checks = read_checks(call);
+    distkv_batch *writes = read_batch(call, "writes");
+    distkv_answers *answers;
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_commit_async(call->client, checks, writes, call->options),
+                 take_answers);
+    } else if (ready(call)) {
+        call->error = distkv_client_commit(call->client, checks, writes, call->options, &answers);
+        came_to_answers(call, answers);
+    }
+    distkv_batch_free(writes);
+    distkv_checks_free(checks);
+}
+
+static void take_integer(struct call *call)
+{
+    int64_t value;
+    call->error = distkv_future_get_integer(call->future, &value);
+    call->value = cJSON_CreateNumber((double)value);
+}
+
+void increment(struct call *call)
+{
+    distkv_slice key = bytes(call, "key");
+    const cJSON *amount = argument(call, "by");
+    int64_t by = amount != NULL ? (int64_t)amount->valuedouble : 1, value;
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_increment_async(call->client, key, by, call->options),
+                 take_integer);
+    } else if (ready(call)) {
+        call->error = distkv_client_increment(call->client, key, by, call->options, &value);
+        call->value = cJSON_CreateNumber((double)value);
+    }
+}
+
+static void take_count(struct call *call)
+{
+    uint64_t count;
+    call->error = distkv_future_get_count(call->future, &count);
+    call->value = cJSON_CreateNumber((double)count);
+}
+
+void count_keys(struct call *call)
+{
+    const cJSON *given = argument(call, "prefix");
+    distkv_slice prefix = given != NULL ? slice(call, given) : (distkv_slice){NULL, 0};
+    uint64_t count;
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_count_async(call->client, prefix, call->options), take_count);
+    } else if (ready(call)) {
+        call->error = distkv_client_count(call->client, prefix, call->options, &count);
+        call->value = cJSON_CreateNumber((double)count);
+    }
+}
+
+void delete_prefix(struct call *call)
+{
+    distkv_slice prefix = bytes(call, "prefix");
+    bool all = cJSON_IsTrue(argument(call, "allow_all"));
+    uint64_t count;
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_delete_prefix_async(call->client, prefix, all, call->options),
+                 take_count);
+    } else if (ready(call)) {
+        call->error = distkv_client_delete_prefix(call->client, prefix, all, call->options, &count);
+        call->value = cJSON_CreateNumber((double)count);
     }
 }

@@ -5,6 +5,7 @@
  *   stage.c       one script: its steps, and its nodes, clients and calls by name
  *   calls.c       one call, from its verb to what it came to
  *   keys.c        the verbs for keys, made into calls of distkv.h
+ *   transact.c    the `transact` operation
  *   cluster.c     the verbs for clusters, nodes and clients
  *   arguments.c   the arguments of a call, and the options that most of them become
  *   value.c       values of a script, and whether a result is what was expected
@@ -106,6 +107,17 @@ void put_many(struct call *call);
 void send_batch(struct call *call);
 void scan(struct call *call);
 void update(struct call *call);
+void commit(struct call *call);
+void increment(struct call *call);
+void count_keys(struct call *call);
+void delete_prefix(struct call *call);
+/* The bytes of each element of a list; or, unless `place` is negative, of that element of each. Free with free(). */
+distkv_slice *slices(struct call *call, const cJSON *list, int place);
+/* A scanned key, or the key and its value, as scripts expect them. */
+cJSON *scanned(distkv_slice key, distkv_slice value, bool keys_only);
+
+/* transact.c */
+void transact(struct call *call);
 
 /* cluster.c: likewise. */
 void status(struct call *call);

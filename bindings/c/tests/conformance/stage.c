@@ -115,7 +115,7 @@ static bool failed_so(struct stage *stage, const cJSON *expected, const distkv_e
                       struct why *why)
 {
     static const char *const words[] = {"kind",     "retryable", "maybe_applied",
-                                        "revision", "names",     NULL};
+                                        "revision", "check",     "names", NULL};
     const char *message = distkv_error_message(error);
     const cJSON *named;
     if (!knows(expected, words, why)) {
@@ -133,6 +133,8 @@ static bool failed_so(struct stage *stage, const cJSON *expected, const distkv_e
             cJSON *revision = cJSON_CreateNumber((double)distkv_error_revision(error));
             holds = compare(named, revision, stage->saved, why);
             cJSON_Delete(revision);
+        } else if (strcmp(named->string, "check") == 0) {
+            holds = named->valueint == distkv_error_failed_check(error);
         } else {
             const cJSON *name;
             cJSON_ArrayForEach(name, named) {

@@ -31,6 +31,15 @@ int main()
     auto page = scan.value().next();
     CHECK(page.ok() && page.value().size() == 1 && page.value()[0].second == "value!");
 
+    // A failed result aborts a transaction.
+    auto aborted = client.value().transact([](distkv::transaction &tx) -> distkv::result<int> {
+        CHECK(tx.erase("key").ok());
+        return tx.get("").error();
+    });
+    CHECK(aborted.error().code() == distkv::errc::invalid_argument && client.value().count().value() == 1);
+    CHECK(client.value().transact([](distkv::transaction &tx) { return tx.put("other", "value"); }).ok());
+    CHECK(client.value().count().value() == 2);
+
     // In a child, the handles of its parent answer so.
     pid_t child = fork();
     CHECK(child >= 0);

@@ -75,6 +75,34 @@ public:
         options.timeout = timeout();
         return options;
     }
+    distkv::scan_options scanning()
+    {
+        distkv::scan_options options;
+        read("prefix", options.prefix);
+        read("start", options.start);
+        read("end", options.end);
+        read("reverse", options.reverse);
+        read("limit", options.limit);
+        read("keys_only", options.keys_only);
+        read("consistency", options.consistency);
+        read("prefer", options.prefer);
+        options.timeout = timeout();
+        return options;
+    }
+    distkv::batch changes(const char *name)
+    {
+        distkv::batch batch;
+        for (const auto &change : argument<std::vector<std::vector<std::string>>>(name)) {
+            if (change.at(0) == "put") {
+                batch.put(change.at(1), change.at(2)).value();
+            } else if (change.at(0) == "delete") {
+                batch.erase(change.at(1)).value();
+            } else {
+                throw failure("there is no such change: " + change.at(0));
+            }
+        }
+        return batch;
+    }
 
 private:
     static void convert(const json &from, std::string &to)

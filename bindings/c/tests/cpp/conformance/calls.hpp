@@ -18,6 +18,7 @@
 #include <distkv.hpp>
 
 #include "arguments.hpp"
+#include "transactions.hpp"
 #include "values.hpp"
 
 // What a call is for, or what it opens.
@@ -111,6 +112,10 @@ private:
         result.value();
         return nullptr;
     }
+    static json changed(distkv::change change)
+    {
+        return change.revision != 0 ? json(change.revision) : json(change.existed);
+    }
     static json report(distkv::result<std::string> result)
     {
         return json::parse(result.value());
@@ -175,42 +180,23 @@ private:
     }
     void batch()
     {
-        distkv::batch batch;
-        for (const auto &change : with_.argument<std::vector<std::vector<std::string>>>("changes")) {
-            if (change.at(0) == "put") {
-                batch.put(change.at(1), change.at(2)).value();
-            } else if (change.at(0) == "delete") {
-                batch.erase(change.at(1)).value();
-            } else {
-                throw failure("there is no such change: " + change.at(0));
-            }
-        }
+        const distkv::batch batch = with_.changes("changes");
         const auto options = with_.timeout();
         either([&] { return on_.client->batch(batch, options); },
                [&] { return on_.client->batch_async(batch, options); },
                [](auto answers) {
                    json all = json::array();
                    for (const auto &answer : answers.value()) {
-                       const distkv::change change = answer.value();
-                       all.push_back(change.revision != 0 ? json(change.revision) : json(change.existed));
+                       all.push_back(changed(answer.value()));
                    }
                    return all;
                });
     }
     void scan()
     {
-        distkv::scan_options options;
         std::optional<std::uint64_t> take;
-        with_.read("prefix", options.prefix);
-        with_.read("start", options.start);
-        with_.read("end", options.end);
-        with_.read("reverse", options.reverse);
-        with_.read("limit", options.limit);
-        with_.read("keys_only", options.keys_only);
-        with_.read("consistency", options.consistency);
-        with_.read("prefer", options.prefer);
         with_.read("take", take);
-        options.timeout = with_.timeout();
+        const auto options = with_.scanning();
         only([client = on_.client, options, take] {
             json found = json::array();
             distkv::scan scan = client->scan(options).value();
@@ -236,6 +222,52 @@ private:
             const auto revision = client->update(key, change, limit).value();
             return revision != 0 ? json(revision) : json();
         });
+    }
+    void transact()
+    {
+        const json body = with_.take("body");
+        only([client = on_.client, body, limit = with_.timeout()] { return run_transaction(*client, body, limit); });
+    }
+    void commit()
+    {
+        const distkv::checks checks = read_checks(with_.take("checks"));
+        const distkv::batch writes = with_.changes("writes");
+        const auto options = with_.timeout();
+        either([&] { return on_.client->commit(checks, writes, options); },
+               [&] { return on_.client->commit_async(checks, writes, options); },
+               [](auto changes) {
+                   json all = json::array();
+                   for (const auto &change : changes.value()) {
+                       all.push_back(changed(change));
+                   }
+                   return all;
+               });
+    }
+    void increment()
+    {
+        const auto key = with_.argument<std::string>("key");
+        std::int64_t by = 1;
+        with_.read("by", by);
+        const auto options = with_.timeout();
+        either([&] { return on_.client->increment(key, by, options); },
+               [&] { return on_.client->increment_async(key, by, options); }, same<std::int64_t>);
+    }
+    void count()
+    {
+        std::string prefix;
+        with_.read("prefix", prefix);
+        const auto options = with_.reading();
+        either([&] { return on_.client->count(prefix, options); },
+               [&] { return on_.client->count_async(prefix, options); }, same<std::uint64_t>);
+    }
+    void erase_prefix()
+    {
+        const auto prefix = with_.argument<std::string>("prefix");
+        bool allow_all = false;
+        with_.read("allow_all", allow_all);
+        const auto options = with_.timeout();
+        either([&] { return on_.client->erase_prefix(prefix, allow_all, options); },
+               [&] { return on_.client->erase_prefix_async(prefix, allow_all, options); }, same<std::uint64_t>);
     }
 
     // The verbs for clusters.
@@ -404,6 +436,11 @@ private:
             {"batch", &call::batch},
             {"scan", &call::scan},
             {"update", &call::update},
+            {"transact", &call::transact},
+            {"commit", &call::commit},
+            {"increment", &call::increment},
+            {"count", &call::count},
+            {"delete_prefix", &call::erase_prefix},
             {"status", &call::status},
             {"members", &call::members},
             {"ring", &call::ring},

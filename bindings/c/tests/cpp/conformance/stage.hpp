@@ -211,7 +211,7 @@ private:
 
     void judge_error(const json &expected, const distkv::error &error)
     {
-        check_words(expected, {"kind", "retryable", "maybe_applied", "revision", "names"});
+        check_words(expected, {"kind", "retryable", "maybe_applied", "revision", "check", "names"});
         if (error.code() == distkv::errc::ok) {
             throw failure("does not fail");
         }
@@ -227,6 +227,10 @@ private:
         }
         if (expected.contains("revision")) {
             compare(expected["revision"], error.revision(), saved_);
+        }
+        if (expected.contains("check")) {
+            const auto index = error.failed_check();
+            compare(expected["check"], index ? json(*index) : json(), saved_);
         }
     }
 
