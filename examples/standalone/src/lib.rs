@@ -46,6 +46,20 @@ enum Command {
     Get(commands::kv::Get),
     /// Remove a key, and print `deleted` or `absent`.
     Delete(commands::kv::Delete),
+    /// Apply writes atomically if all checks hold.
+    ///
+    /// Checks and writes can be repeated, and writes are applied in command-line order. Prints a line per write:
+    /// the new revision for a put, and `deleted` or `absent` for a delete. If a check fails, nothing is written, the
+    /// error names the check, and the exit status is 1.
+    Commit(commands::commit::Commit),
+    /// Add to a decimal integer atomically, and print the new value; an absent key counts as 0.
+    Increment(commands::kv::Increment),
+    /// Print the number of keys with a prefix.
+    Count(commands::prefix::Count),
+    /// Remove all keys with a prefix, and print their number.
+    ///
+    /// This is not atomic: after an error, some of the keys may have been removed.
+    DeletePrefix(commands::prefix::DeletePrefix),
     /// Print key-value pairs in key order.
     ///
     /// Each line is KEY TAB VALUE. Tabs are escaped as \t, newlines as \n, backslashes as \\ and non-UTF-8 bytes
@@ -132,6 +146,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Put(put) => put.run(),
         Command::Get(get) => get.run(),
         Command::Delete(delete) => delete.run(),
+        Command::Commit(commit) => commit.run(),
+        Command::Increment(increment) => increment.run(),
+        Command::Count(count) => count.run(),
+        Command::DeletePrefix(delete) => delete.run(),
         Command::Scan(scan) => scan.run(),
         Command::Dump(dump) => dump.run(),
         Command::Load(load) => load.run(),

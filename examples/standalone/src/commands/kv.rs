@@ -1,4 +1,4 @@
-//! `distkv put`, `get`, `delete` and `members`: each connects as a thin client and runs one operation.
+//! `distkv put`, `get`, `delete`, `increment` and `members`: each connects as a thin client and runs one operation.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -145,6 +145,28 @@ impl Delete {
 }
 
 #[derive(Args)]
+pub struct Increment {
+    key: OsString,
+    /// The amount to add; may be negative
+    #[arg(allow_negative_numbers = true, default_value_t = 1)]
+    by: i64,
+    /// Print a JSON object: value
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Increment {
+    pub fn run(self) -> Result<ExitCode> {
+        let (client, options) = self.target.connect()?;
+        let value = client.increment(bytes(self.key), self.by, options).wait()?;
+        report::print_number("value", value, self.json)?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+#[derive(Args)]
 pub struct Members {
     /// Print a JSON array of objects
     #[arg(long)]
@@ -168,12 +190,13 @@ fn found(key: &Bytes, entry: &Entry) -> Result<String> {
     report::json(&Found { object, consistency: consistency::name(entry.consistency) })
 }
 
-fn bytes(argument: OsString) -> Bytes {
+/// An argument as a key or value, without any decoding.
+pub fn bytes(argument: OsString) -> Bytes {
     argument.into_vec().into()
 }
 
 /// All of stdin, but no more than it takes to see that it is above the limit of a value.
-fn stdin() -> Result<Bytes> {
+pub fn stdin() -> Result<Bytes> {
     let mut value = Vec::new();
     let most = limits::VALUE_BYTES as u64 + 1;
     std::io::stdin().lock().take(most).read_to_end(&mut value)?;

@@ -1,5 +1,6 @@
 //! One module per command.
 
+pub mod commit;
 pub mod completion;
 pub mod dump;
 pub mod health;
@@ -10,6 +11,7 @@ pub mod man;
 #[cfg(feature = "rocksdb")]
 pub mod offline;
 pub mod plan;
+pub mod prefix;
 pub mod remove;
 pub mod ring;
 pub mod scan;

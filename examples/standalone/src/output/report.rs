@@ -19,6 +19,23 @@ pub fn print(result: &[u8]) -> Result<()> {
     Ok(())
 }
 
+/// Prints a number on a line, or as the only field of a JSON object.
+///
+/// # Errors
+/// As [`print()`].
+pub fn print_number(
+    field: &str,
+    number: impl Into<serde_json::Number>,
+    as_json: bool,
+) -> Result<()> {
+    let number = number.into();
+    let text = match as_json {
+        true => json(&serde_json::json!({ field: number }))?,
+        false => format!("{number}\n"),
+    };
+    print(text.as_bytes())
+}
+
 /// Writes one line to stderr.
 pub fn say(line: &str) {
     // There is nowhere left to complain to if stderr is closed; the exit code says the rest.
