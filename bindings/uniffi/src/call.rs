@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use kvcore::api::{Error, Op, Result};
+use kvcore::api::{Error, Kind, Op, Result};
 use parking_lot::Mutex;
 
 use crate::error::CallError;
@@ -64,6 +64,20 @@ pub(crate) async fn call<T: Send + 'static>(
 ) -> Result<T, CallError> {
     let op = guard(start)?;
     Ok(Call { op, cancel }.await?)
+}
+
+/// Like [`call`], but does not start an operation that is already cancelled, which might write before it is stopped.
+///
+/// # Errors
+/// `Cancelled`; those of [`call`].
+pub(crate) async fn call_unless_cancelled<T: Send + 'static>(
+    cancel: Option<Arc<Cancel>>,
+    start: impl FnOnce() -> Result<Op<T>>,
+) -> Result<T, CallError> {
+    if cancel.as_ref().is_some_and(|cancel| cancel.0.lock().wanted) {
+        return Err(Error::new(Kind::Cancelled, "the operation was cancelled").into());
+    }
+    call(cancel, start).await
 }
 
 /// Runs something that must not panic into the other language.

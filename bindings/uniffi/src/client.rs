@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use kvcore::api::{self, Client, Node};
 
-use crate::call::{Cancel, call, guard};
+use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::error::CallError;
 use crate::many::{Change, Changed, Read};
 use crate::number;
 use crate::options::{CallOptions, ClientOptions, Consistency, ScanOptions, store_config};
 use crate::scan::ScanHandle;
+use crate::transaction::{Check, TransactionHandle};
 use crate::update::UpdateHandle;
 
 /// A handle with the verbs, over a node in this process or over the network. Usable from any thread.
@@ -141,6 +142,69 @@ impl ClientHandle {
     pub fn update(&self, key: Vec<u8>, options: CallOptions) -> Result<UpdateHandle, CallError> {
         let update = || Ok(self.client.begin_update(key.into(), options.options()?));
         Ok(guard(update).map(UpdateHandle::new)?)
+    }
+
+    /// Begins the first attempt of a transaction. The timeout covers all attempts.
+    pub fn begin_transaction(
+        &self,
+        options: CallOptions,
+    ) -> Result<Arc<TransactionHandle>, CallError> {
+        Ok(guard(|| self.client.begin_transaction(options.options()?))
+            .map(TransactionHandle::new)?)
+    }
+
+    /// Applies all writes atomically if all checks hold; one result per write, none of them `Failed`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn commit(
+        &self,
+        checks: Vec<Check>,
+        writes: Vec<Change>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Vec<Changed>, CallError> {
+        let checks = checks.into_iter().map(TryInto::try_into).collect::<api::Result<_>>()?;
+        let writes = writes.into_iter().map(Into::into).collect();
+        let commit = || Ok(self.client.commit(checks, writes, options.options()?));
+        let results = call_unless_cancelled(cancel, commit).await?;
+        Ok(results.into_iter().map(|changed| Changed::from(Ok(changed))).collect())
+    }
+
+    /// Atomically adds to the decimal integer stored in a key; the new value.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn increment(
+        &self,
+        key: Vec<u8>,
+        by: i64,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<i64, CallError> {
+        let increment = || Ok(self.client.increment(key.into(), by, options.options()?));
+        call_unless_cancelled(cancel, increment).await
+    }
+
+    /// The number of keys with a prefix.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn count(
+        &self,
+        prefix: Vec<u8>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<i64, CallError> {
+        let count = || Ok(self.client.count(prefix.into(), options.options()?));
+        Ok(number::shown(call(cancel, count).await?))
+    }
+
+    /// Deletes the keys with a prefix, not atomically; their number.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn delete_prefix(
+        &self,
+        prefix: Vec<u8>,
+        allow_all: bool,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<i64, CallError> {
+        let delete = || Ok(self.client.delete_prefix(prefix.into(), allow_all, options.options()?));
+        Ok(number::shown(call_unless_cancelled(cancel, delete).await?))
     }
 
     /// All keys of a range in order. Nothing is asked before the first page is.

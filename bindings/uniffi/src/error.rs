@@ -19,6 +19,9 @@ pub struct Failure {
     pub maybe_applied: bool,
     /// For a conflict, the revision that the key has.
     pub revision: Option<i64>,
+    /// For a conflict of a one-shot commit, the index of the check that failed.
+    #[uniffi(default = None)]
+    pub failed_check: Option<i64>,
 }
 
 impl From<api::Error> for Failure {
@@ -30,6 +33,7 @@ impl From<api::Error> for Failure {
             retryable: kind.retryable(),
             maybe_applied: kind.maybe_applied(),
             revision: error.revision().map(number::shown),
+            failed_check: error.failed_check().map(number::shown),
         }
     }
 }

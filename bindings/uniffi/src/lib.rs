@@ -27,6 +27,7 @@ mod record;
 mod ring;
 mod scan;
 mod status;
+mod transaction;
 mod update;
 
 uniffi::setup_scaffolding!("distkv");

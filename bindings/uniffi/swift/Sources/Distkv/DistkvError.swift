@@ -63,6 +63,8 @@ public struct DistkvError: Error, Sendable {
     public let maybeApplied: Bool
     /// For a conflict, the revision that the key has; 0 if it is absent.
     public let revision: Int?
+    /// For a conflict of `Client.commit`, the index of the check that failed.
+    public internal(set) var failedCheck: Int?
     /// After a call with many keys, what became of each, in their order; this error is the first failure among them.
     /// `nil` if the call was refused as a whole.
     public internal(set) var answers: [Result<Answer, DistkvError>]?
@@ -77,7 +79,8 @@ extension DistkvError {
     init(_ failure: Failure) {
         self.init(
             kind: Kind(rawValue: Int(failure.code)) ?? .internal, message: failure.detail, retryable: failure.retryable,
-            maybeApplied: failure.maybeApplied, revision: failure.revision.map(Int.init))
+            maybeApplied: failure.maybeApplied, revision: failure.revision.map(Int.init),
+            failedCheck: failure.failedCheck.map(Int.init))
     }
 
     /// Of a code and words alone; the table knows the rest.

@@ -77,7 +77,7 @@ extension DistkvError {
 }
 
 extension DistkvFFI.Change {
-    fileprivate var bytes: Int {
+    var bytes: Int {
         switch self {
         case .put(let key, let value): key.count + value.count
         case .delete(let key): key.count

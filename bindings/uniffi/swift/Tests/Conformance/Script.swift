@@ -85,6 +85,7 @@ struct Failure {
     let retryable: Bool?
     let maybeApplied: Bool?
     let revision: Value?
+    let check: Value?
     let names: [String]
 
     init(_ fields: [String: Value]) throws {
@@ -98,6 +99,7 @@ struct Failure {
         retryable = try fields.bool("retryable")
         maybeApplied = try fields.bool("maybe_applied")
         revision = fields.take("revision")
+        check = fields.take("check")
         names = try fields.texts("names") ?? []
         try fields.end()
     }

@@ -155,6 +155,7 @@ struct Stage {
             throw Problem("fails without naming `\(name)`: \(error)")
         }
         if let revision = expected.revision { try saved.compare(Value(of: error.revision as Any), with: revision) }
+        if let check = expected.check { try saved.compare(Value(of: error.failedCheck as Any), with: check) }
     }
 
     /// Keeps what was opened, under its name.

@@ -12,6 +12,17 @@ enum Outcome: Sendable {
 
     static func result(_ result: Any) -> Outcome { .value(Value(of: result)) }
     static let nothing = Outcome.value(.null)
+
+    static func changes(_ changes: [Changed]) -> Outcome {
+        .value(
+            .list(
+                changes.map { changed in
+                    switch changed {
+                    case .put(let revision): .number(Double(revision))
+                    case .deleted(let existed): .bool(existed)
+                    }
+                }))
+    }
 }
 
 /// A call that is ready to be made.
@@ -62,16 +73,32 @@ extension Client {
         case "batch":
             let changes = try with.need("changes", with.list("changes", "changes", \.change))
             let timeout = try with.time("timeout_ms")
+            return { .changes(try await self.batch(changes, timeout: timeout)) }
+        case "commit":
+            let checks = try with.need("checks", with.list("checks", "checks", \.check))
+            let writes = try with.need("writes", with.list("writes", "changes", \.change))
+            let timeout = try with.time("timeout_ms")
+            return { .changes(try await self.commit(checks: checks, writes: writes, timeout: timeout)) }
+        case "transact":
+            return try transaction(&with)
+        case "increment":
+            let key = try with.need("key", with.bytes("key"))
+            if with.isEmpty { return { .result(try await self.increment(key)) } }
+            let (amount, timeout) = (try with.int("by") ?? 1, try with.time("timeout_ms"))
+            return { .result(try await self.increment(key, by: amount, timeout: timeout)) }
+        case "count":
+            if with.isEmpty { return { .result(try await self.count()) } }
+            let prefix = try with.bytes("prefix") ?? Data()
+            let (consistency, prefer, timeout) = try with.reading()
             return {
-                .value(
-                    .list(
-                        try await self.batch(changes, timeout: timeout).map { changed in
-                            switch changed {
-                            case .put(let revision): .number(Double(revision))
-                            case .deleted(let existed): .bool(existed)
-                            }
-                        }))
+                .result(
+                    try await self.count(prefix: prefix, consistency: consistency, prefer: prefer, timeout: timeout))
             }
+        case "delete_prefix":
+            let prefix = try with.need("prefix", with.bytes("prefix"))
+            if with.isEmpty { return { .result(try await self.deletePrefix(prefix)) } }
+            let (allowAll, timeout) = (try with.bool("allow_all") ?? false, try with.time("timeout_ms"))
+            return { .result(try await self.deletePrefix(prefix, allowAll: allowAll, timeout: timeout)) }
         case "scan":
             return try scan(&with)
         case "update":
@@ -259,6 +286,17 @@ extension Value {
         guard case .list(let pair) = self, pair.count == 2, let key = pair[0].data, let value = pair[1].data
         else { return nil }
         return (key, value)
+    }
+
+    fileprivate var check: Check? {
+        guard case .list(let check) = self, check.count >= 2, let first = check[1].data else { return nil }
+        switch (check[0], check.dropFirst(2).first) {
+        case (.text("revision"), .number(let revision)?): return .revision(first, Int(revision))
+        case (.text("absent"), nil): return .absent(first)
+        case (.text("range"), let end?): return .range(start: first, end: end.data)
+        case (.text("prefix"), nil): return .prefix(first)
+        default: return nil
+        }
     }
 
     fileprivate var change: Change? {

@@ -1,12 +1,10 @@
 package io.distkv
 
 import io.distkv.ffi.AccessChange
-import io.distkv.ffi.CallOptions
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.ClientOptions
 import io.distkv.ffi.Read
 import io.distkv.ffi.ScanOptions
-import io.distkv.ffi.Step
 import io.distkv.ffi.TuningChange
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
@@ -129,20 +127,7 @@ public class Client internal constructor(
         key: ByteArray,
         timeout: Duration? = null,
         change: suspend (ByteArray?) -> ByteArray?,
-    ): Long? {
-        val update = native { handle.update(key, changing(timeout)) }
-        try {
-            var made: ByteArray? = null
-            while (true) {
-                when (val step = awaited { update.next(made) }) {
-                    is Step.Found -> made = change(step.value)
-                    is Step.Over -> return step.revision
-                }
-            }
-        } finally {
-            update.close()
-        }
-    }
+    ): Long? = native { handle.update(key, changing(timeout)) }.use { runUpdate(it, change) }
 
     /** The same for text. */
     public suspend fun update(
@@ -298,6 +283,67 @@ public class Client internal constructor(
         return scan(null, from, before, reverse, limit, keysOnly, consistency, prefer, timeout)
     }
 
+    /**
+     * Runs [body] in a strictly serializable transaction, commits its writes atomically and returns its result.
+     *
+     * If [body] throws, nothing is committed and its exception is rethrown. Cancelling the coroutine commits nothing, unless
+     * the commit was already sent.
+     *
+     * @param timeout covers all attempts. If conflicts last that long, the call throws [DistkvException.Conflict].
+     * @param body runs again after a conflict, so it should have no side effects outside the transaction.
+     */
+    public suspend fun <T> transact(timeout: Duration? = null, body: suspend (Transaction) -> T): T =
+        runAttempts(native { handle.beginTransaction(changing(timeout)) }, body)
+
+    /**
+     * Applies all [writes] atomically, across partitions, if all [checks] hold. Returns one result per write.
+     *
+     * If a check fails, nothing is written, and [DistkvException.Conflict.failedCheck] is its index.
+     */
+    public suspend fun commit(checks: Iterable<Check>, writes: Iterable<Change>, timeout: Duration? = null): List<Changed> =
+        unlessCancelled { handle.commit(checks.map(Check::native), writes.map(Change::toNative), changing(timeout)) }
+            .map { it.orThrow() }
+
+    /**
+     * Atomically adds to the decimal integer stored in a key, and returns the new value. An absent key counts as 0.
+     *
+     * Throws [DistkvException.InvalidArgument] if the stored value is not a decimal integer or the sum overflows.
+     */
+    public suspend fun increment(key: ByteArray, by: Long = 1, timeout: Duration? = null): Long =
+        unlessCancelled { handle.increment(key, by, changing(timeout)) }
+
+    /** The same for text. */
+    public suspend fun increment(key: String, by: Long = 1, timeout: Duration? = null): Long = increment(key.utf8(), by, timeout)
+
+    /** The number of keys with a prefix; by default, of all keys. It reads like [scan], and [timeout] applies to each page. */
+    public suspend fun count(
+        prefix: ByteArray = ByteArray(0),
+        consistency: Consistency = Consistency.LINEARIZABLE,
+        prefer: Prefer = Prefer.LEADER,
+        timeout: Duration? = null,
+    ): Long = awaited { handle.count(prefix, reading(consistency, prefer, timeout)) }
+
+    /** The same for text. */
+    public suspend fun count(
+        prefix: String,
+        consistency: Consistency = Consistency.LINEARIZABLE,
+        prefer: Prefer = Prefer.LEADER,
+        timeout: Duration? = null,
+    ): Long = count(prefix.utf8(), consistency, prefer, timeout)
+
+    /**
+     * Deletes the keys with a prefix and returns their number. Not atomic: after a failure, some may be deleted.
+     *
+     * @param allowAll whether the prefix may be empty, which deletes every key.
+     * @param timeout applies to each page.
+     */
+    public suspend fun deletePrefix(prefix: ByteArray, allowAll: Boolean = false, timeout: Duration? = null): Long =
+        unlessCancelled { handle.deletePrefix(prefix, allowAll, changing(timeout)) }
+
+    /** The same for text. */
+    public suspend fun deletePrefix(prefix: String, allowAll: Boolean = false, timeout: Duration? = null): Long =
+        deletePrefix(prefix.utf8(), allowAll, timeout)
+
     /** What the node that answers knows of itself and its cluster. */
     public suspend fun status(): Status = awaited { handle.status() }
 
@@ -449,18 +495,4 @@ public class Client internal constructor(
             return Client(awaited { ClientHandle.open(dataDir, settings) }).also(Running::add)
         }
     }
-}
-
-private fun reading(consistency: Consistency, prefer: Prefer, timeout: Duration?) =
-    CallOptions(timeout?.milliseconds(), consistency, prefer)
-
-private fun changing(timeout: Duration?, ifRevision: Long? = null, ifAbsent: Boolean = false) =
-    CallOptions(timeout?.milliseconds(), ifRevision = ifRevision, ifAbsent = ifAbsent)
-
-/** What each answer is; if some are failures, the first one is thrown with all of them. */
-private inline fun <A, T> all(answers: List<A>, one: (A) -> T): List<T> {
-    val results = answers.map { answer -> runCatching { one(answer) } }
-    val first = results.firstNotNullOfOrNull { it.exceptionOrNull() }
-    if (first is DistkvException) first.answers = results
-    return results.map { it.getOrThrow() }
 }

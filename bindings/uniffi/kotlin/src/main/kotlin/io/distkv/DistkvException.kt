@@ -30,9 +30,13 @@ public sealed class DistkvException(
     /**
      * A condition did not hold, and nothing was changed.
      *
-     * @property revision the one that the key has; 0 if it is absent.
+     * @property revision the one that the key has; 0 if it is absent, and for a conflict that is not about one key.
      */
-    public class Conflict(detail: String, public val revision: Long) : DistkvException(detail, 3)
+    public class Conflict(detail: String, public val revision: Long) : DistkvException(detail, 3) {
+        /** After [Client.commit], the index of the check that failed. Otherwise `null`. */
+        public var failedCheck: Int? = null
+            internal set
+    }
 
     /** Something is above its limit; the message names both. */
     public class TooLarge(detail: String) : DistkvException(detail, 4)
@@ -83,7 +87,9 @@ public sealed class DistkvException(
     public class SessionExpired(detail: String) : DistkvException(detail, 19, maybeApplied = true)
 
     internal companion object {
-        fun of(failure: Failure): DistkvException = of(failure.code, failure.detail, failure.revision)
+        fun of(failure: Failure): DistkvException = of(failure.code, failure.detail, failure.revision).also {
+            if (it is Conflict) it.failedCheck = failure.failedCheck?.toInt()
+        }
 
         fun of(code: Int, detail: String, revision: Long?): DistkvException = when (code) {
             1 -> InvalidArgument(detail)

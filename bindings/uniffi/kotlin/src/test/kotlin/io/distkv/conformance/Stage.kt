@@ -128,7 +128,7 @@ class Stage private constructor(private val mode: Mode) {
     }
 
     private fun judge(expected: JsonObject, error: Throwable?) {
-        expected.know("kind", "retryable", "maybe_applied", "revision", "names")
+        expected.know("kind", "retryable", "maybe_applied", "revision", "check", "names")
         // Who cancels a coroutine hears of it in Kotlin's own way.
         val cancelled = error is CancellationException
         val failure = error as? DistkvException
@@ -141,6 +141,7 @@ class Stage private constructor(private val mode: Mode) {
         same("retryable", failure?.retryable ?: false)
         same("maybe_applied", failure?.maybeApplied ?: true)
         expected["revision"]?.let { values.compare(it, (failure as? DistkvException.Conflict)?.revision) }
+        expected["check"]?.let { values.compare(it, (failure as? DistkvException.Conflict)?.failedCheck) }
         expected["names"]?.texts()?.forEach { name ->
             if (error?.message?.contains(name) != true) throw Problem("fails without naming `$name`: $error")
         }

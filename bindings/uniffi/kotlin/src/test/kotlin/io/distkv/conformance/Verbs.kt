@@ -2,6 +2,7 @@ package io.distkv.conformance
 
 import io.distkv.Change
 import io.distkv.Changed
+import io.distkv.Check
 import io.distkv.Client
 import io.distkv.Consistency
 import io.distkv.Item
@@ -32,6 +33,7 @@ private val ARGUMENTS = mapOf("with" to "withNodes", "without" to "withoutNodes"
  * passed on, so that the method's own default holds.
  */
 suspend fun begin(handle: Any, verb: String, arguments: Map<String, Any?>): Any? {
+    if (handle is Client && verb == "transact") return transact(handle, arguments)
     val name = VERBS[verb] ?: camel(verb)
     handle::class.memberProperties.find { it.name == name }?.let { return it.getter.call(handle) }
     // Of several, the one that takes only bytes: text becomes that here.
@@ -47,7 +49,7 @@ suspend fun begin(handle: Any, verb: String, arguments: Map<String, Any?>): Any?
     val result = method.with(handle, own, if (verb == "update") mapOf("change" to appending(arguments["append"])) else emptyMap())
     return when (verb) {
         "scan" -> scanned(result as Flow<*>, arguments)
-        "batch" -> (result as List<*>).map { if (it is Changed.Put) it.revision else (it as Changed.Deleted).existed }
+        "batch", "commit" -> (result as List<*>).map { if (it is Changed.Put) it.revision else (it as Changed.Deleted).existed }
         "departed" -> true
         else -> result.takeUnless { it == Unit }
     }
@@ -90,6 +92,7 @@ private fun converted(given: Any?, type: KType): Any? = when (val wanted = type.
     List::class, Iterable::class -> (given as List<*>).map { converted(it, type.arguments.single().type!!) }
     Pair::class -> (given as List<*>).let { (key, value) -> bytes(key) to bytes(value) }
     Change::class -> change(given as List<*>)
+    Check::class -> commitCheck(given as List<*>)
     Newcomer::class -> {
         val fields = given as Map<*, *>
         val constructor = Newcomer::class.primaryConstructor!!

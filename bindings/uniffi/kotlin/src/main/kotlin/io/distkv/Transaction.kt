@@ -1,0 +1,98 @@
+package io.distkv
+
+import io.distkv.ffi.ScanOptions
+import io.distkv.ffi.TransactionHandle
+import kotlinx.coroutines.currentCoroutineContext
+import kotlinx.coroutines.ensureActive
+
+/**
+ * One attempt of [Client.transact]. It buffers writes until the commit, and its reads see them.
+ *
+ * Coroutines may share it. Once the attempt has ended, calls throw [DistkvException.Closed]. Text is encoded as UTF-8.
+ */
+public class Transaction internal constructor(private val handle: TransactionHandle) {
+    /** The value of a key; `null` if it is absent. */
+    public suspend fun get(key: ByteArray): ByteArray? = awaited { handle.get(key) }
+
+    /** The same for text. */
+    public suspend fun get(key: String): ByteArray? = get(key.utf8())
+
+    /** The values of many keys, in their order; `null` for those that are absent. */
+    public suspend fun getMany(keys: Iterable<ByteArray>): List<ByteArray?> = awaited { handle.getMany(keys.toList()) }
+
+    /** The same for text. */
+    @JvmName("getManyOfText")
+    public suspend fun getMany(keys: Iterable<String>): List<ByteArray?> = getMany(keys.map(String::utf8))
+
+    /**
+     * All keys and values of a range, selected as in [Client.scan]. The transaction conflicts if a key in the part that was
+     * read is added, changed or deleted before the commit.
+     */
+    public suspend fun scan(
+        prefix: ByteArray? = null,
+        start: ByteArray? = null,
+        end: ByteArray? = null,
+        reverse: Boolean = false,
+        limit: Long? = null,
+        keysOnly: Boolean = false,
+    ): List<Pair<ByteArray, ByteArray>> =
+        awaited { handle.scan(ScanOptions(prefix, start, end, reverse, keysOnly, limit)) }.map { it.key to it.value }
+
+    /** The same for a text prefix. */
+    public suspend fun scan(
+        prefix: String,
+        reverse: Boolean = false,
+        limit: Long? = null,
+        keysOnly: Boolean = false,
+    ): List<Pair<ByteArray, ByteArray>> = scan(prefix.utf8(), null, null, reverse, limit, keysOnly)
+
+    /** The same for text bounds; `null` for unbounded. */
+    public suspend fun scan(
+        start: String?,
+        end: String?,
+        reverse: Boolean = false,
+        limit: Long? = null,
+        keysOnly: Boolean = false,
+    ): List<Pair<ByteArray, ByteArray>> = scan(null, start?.utf8(), end?.utf8(), reverse, limit, keysOnly)
+
+    /** Buffers a put until the commit. */
+    public fun put(key: ByteArray, value: ByteArray): Unit = native { handle.put(key, value) }
+
+    /** The same for text. */
+    public fun put(key: String, value: String): Unit = put(key.utf8(), value.utf8())
+
+    /** The same for text. */
+    public fun put(key: String, value: ByteArray): Unit = put(key.utf8(), value)
+
+    /** The same for text. */
+    public fun put(key: ByteArray, value: String): Unit = put(key, value.utf8())
+
+    /** Buffers a delete until the commit. */
+    public fun delete(key: ByteArray): Unit = native { handle.delete(key) }
+
+    /** The same for text. */
+    public fun delete(key: String): Unit = delete(key.utf8())
+}
+
+/** Runs [body] on [first] and on each following attempt, until one commits or fails after consistent reads. */
+internal suspend fun <T> runAttempts(first: TransactionHandle, body: suspend (Transaction) -> T): T {
+    var next = first
+    while (true) {
+        val attempt = next
+        try {
+            val outcome = runCatching { body(Transaction(attempt)) }
+            next = unlessCancelled { if (outcome.isSuccess) attempt.commit() else attempt.abort() }
+                ?: return outcome.getOrThrow()
+        } finally {
+            // The garbage collector frees the handle. Destroying it here would make later calls on the Transaction throw
+            // IllegalStateException instead of Closed.
+            attempt.discard()
+        }
+    }
+}
+
+/** Like [awaited], but sends nothing if the coroutine is already cancelled. */
+internal suspend fun <T> unlessCancelled(call: suspend () -> T): T {
+    currentCoroutineContext().ensureActive()
+    return awaited(call)
+}

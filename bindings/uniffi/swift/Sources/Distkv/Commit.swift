@@ -1,0 +1,78 @@
+internal import DistkvFFI
+import Foundation
+
+/// A condition of `Client.commit`.
+public struct Check: Sendable {
+    let native: DistkvFFI.Check
+
+    /// The key has this revision; 0 means that it is absent.
+    public static func revision(_ key: some DataConvertible, _ revision: Int) -> Check {
+        Check(native: .revision(key: key.data, revision: Int64(revision)))
+    }
+
+    /// The key is absent.
+    public static func absent(_ key: some DataConvertible) -> Check {
+        revision(key, 0)
+    }
+
+    /// The range holds no keys except those that `revision` checks of the same commit name.
+    ///
+    /// - Parameters:
+    ///   - start: inclusive.
+    ///   - end: exclusive; `nil` for unbounded.
+    public static func range(start: some DataConvertible, end: (any DataConvertible)?) -> Check {
+        Check(native: .range(start: start.data, end: end?.data))
+    }
+
+    /// A `range` check for all keys with a prefix.
+    public static func prefix(_ prefix: some DataConvertible) -> Check {
+        Check(native: .prefix(prefix: prefix.data))
+    }
+
+    fileprivate var bytes: Int {
+        switch native {
+        case .revision(let key, _): key.count
+        case .range(let start, let end): start.count + (end?.count ?? 0)
+        case .prefix(let prefix): prefix.count
+        }
+    }
+}
+
+extension Client {
+    /// Applies all `writes` atomically, across partitions, if all `checks` hold. Returns one result per write.
+    ///
+    /// If a check fails, nothing is written, and the call throws a `conflict` whose `failedCheck` is the check's index.
+    @discardableResult
+    public func commit(checks: [Check], writes: [Change], timeout: Duration? = nil) async throws -> [Changed] {
+        let writes = writes.map(\.native)
+        try carry(checks.reduce(0) { $0 + $1.bytes } + writes.reduce(0) { $0 + $1.bytes })
+        let checks = checks.map(\.native)
+        let options = CallOptions(changing: timeout)
+        let results = try await call {
+            try await self.handle.commit(checks: checks, writes: writes, options: options, cancel: $0)
+        }
+        return try results.map { result in
+            switch result {
+            case .put(let revision): .put(revision: Int(revision))
+            case .deleted(let existed): .deleted(existed: existed)
+            case .failed(let failure): throw DistkvError(failure)
+            }
+        }
+    }
+
+    /// Atomically adds to the decimal integer stored in a key, and returns the new value. An absent key counts as 0.
+    ///
+    /// Throws `invalidArgument` if the stored value is not a decimal integer or the sum overflows.
+    @discardableResult
+    public func increment(_ key: some DataConvertible, by amount: Int = 1, timeout: Duration? = nil) async throws -> Int
+    {
+        let key = key.data
+        try carry(key)
+        let options = CallOptions(changing: timeout)
+        return Int(
+            try await call {
+                try await self.handle.increment(key: key, by: Int64(amount), options: options, cancel: $0)
+            }
+        )
+    }
+}

@@ -1,0 +1,88 @@
+internal import DistkvFFI
+import Foundation
+
+/// One attempt of `Client.transact`. It buffers writes until the commit, and its reads see them.
+///
+/// Tasks may share it. Once the attempt has ended, calls throw `closed`.
+public struct Transaction: Sendable {
+    let handle: TransactionHandle
+
+    /// The value of a key; `nil` if it is absent.
+    public func get(_ key: some DataConvertible) async throws -> Data? {
+        let key = key.data
+        try carry(key)
+        return try await call { try await handle.get(key: key, cancel: $0) }
+    }
+
+    /// The values of many keys, in their order; `nil` for those that are absent.
+    public func getMany(_ keys: some Sequence<some DataConvertible>) async throws -> [Data?] {
+        let keys = keys.map(\.data)
+        try carry(keys.reduce(0) { $0 + $1.count })
+        return try await call { try await handle.getMany(keys: keys, cancel: $0) }
+    }
+
+    /// All keys and values of a range, selected as in `Client.scan`. The transaction conflicts if a key in the part
+    /// that was read is added, changed or deleted before the commit.
+    public func scan(
+        prefix: (any DataConvertible)? = nil,
+        start: (any DataConvertible)? = nil,
+        end: (any DataConvertible)? = nil,
+        reverse: Bool = false,
+        limit: Int? = nil,
+        keysOnly: Bool = false
+    ) async throws -> [(key: Data, value: Data)] {
+        let options = ScanOptions(
+            prefix: prefix?.data, start: start?.data, end: end?.data, reverse: reverse, keysOnly: keysOnly,
+            limit: limit.map(Int64.init))
+        try carry(options.prefix, options.start, options.end)
+        return try await call { try await handle.scan(options: options, cancel: $0) }.map { ($0.key, $0.value) }
+    }
+
+    /// Buffers a put until the commit.
+    public func put(_ key: some DataConvertible, _ value: some DataConvertible) throws {
+        let (key, value) = (key.data, value.data)
+        try carry(key, value)
+        try callNow { try handle.put(key: key, value: value) }
+    }
+
+    /// Buffers a delete until the commit.
+    public func delete(_ key: some DataConvertible) throws {
+        let key = key.data
+        try carry(key)
+        try callNow { try handle.delete(key: key) }
+    }
+}
+
+extension Client {
+    /// Runs `body` in a strictly serializable transaction, commits its writes atomically and returns its result.
+    ///
+    /// If `body` throws, nothing is committed and its error is rethrown. Cancelling the task commits nothing, unless
+    /// the commit was already sent.
+    ///
+    /// - Parameters:
+    ///   - timeout: covers all attempts. If conflicts last that long, the call throws a `conflict`.
+    ///   - body: runs again after a conflict, so it should have no side effects outside the transaction.
+    @discardableResult
+    public func transact<T: Sendable>(
+        timeout: Duration? = nil,
+        isolation: isolated (any Actor)? = #isolation,
+        _ body: (Transaction) async throws -> T
+    ) async throws -> T {
+        var next = try callNow { try handle.beginTransaction(options: CallOptions(changing: timeout)) }
+        while true {
+            let attempt = next
+            defer { attempt.discard() }
+            let result: T
+            do {
+                result = try await body(Transaction(handle: attempt))
+            } catch {
+                guard !Task.isCancelled, let retry = try await call({ try await attempt.abort(cancel: $0) })
+                else { throw error }
+                next = retry
+                continue
+            }
+            guard let retry = try await call({ try await attempt.commit(cancel: $0) }) else { return result }
+            next = retry
+        }
+    }
+}
