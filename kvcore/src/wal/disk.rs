@@ -199,12 +199,15 @@ impl DiskFile for File {
 /// # Errors
 /// What the file system says; some may have been written.
 pub(super) fn fill(file: &dyn DiskFile, offset: u64, end: u64) -> io::Result<()> {
-    // Of the program, not of the heap: the kernel copies slowly from memory that nobody has touched.
-    static ZEROES: [u8; PORTION] = [0; PORTION];
+    // Written here rather than allocated as zeroes: the kernel copies slowly from untouched pages. A static array would
+    // add its size to the library.
+    let mut zeroes =
+        std::hint::black_box(vec![1; end.saturating_sub(offset).min(PORTION as u64) as usize]);
+    zeroes.fill(0);
     let mut at = offset;
     while at < end {
         let length = (end - at).min(PORTION as u64);
-        file.write_all_at(ZEROES.get(..length as usize).unwrap_or_default(), at)?;
+        file.write_all_at(zeroes.get(..length as usize).unwrap_or_default(), at)?;
         at += length;
     }
     Ok(())
