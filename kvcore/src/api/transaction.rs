@@ -87,7 +87,7 @@ impl Client {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             options.unconditional()?;
-            let outcomes = client.commit(None, Part::new(checks, writes), None, timeout).await?;
+            let outcomes = client.commit(None, Part::new(checks, writes), timeout).await?;
             outcomes.into_iter().map(Changed::try_from).collect()
         })
     }

@@ -16,7 +16,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::operations::{Client, unexpected};
-use super::retry::LONGEST;
+use super::retry::{LONGEST, WhenBlocked};
 use super::send_window::Convoys;
 use crate::types::{Change, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
 
@@ -360,13 +360,18 @@ impl Client {
         };
         let left = deadline.saturating_duration_since(Instant::now());
         let none = Mutation::Batch { changes: Vec::new() };
-        let outcomes = match self.settle_renewed(Some(partition), none, left, renew).await {
+        let outcomes = match self
+            .settle_renewed(Some(partition), none, WhenBlocked::Return, left, renew)
+            .await
+        {
             Ok(Outcome::Batch { outcomes }) => Ok(outcomes),
             Ok(_) => Err(unexpected()),
             // A node may have narrower limits than this client: the affair of those who go beyond them.
             Err(error) if error.kind() == Kind::TooLarge => return puts,
             // One forbidden key must not fail the puts that were batched with it.
             Err(error) if error.kind() == Kind::PermissionDenied => return puts,
+            // Nor must one locked key.
+            Err(error) if error.is_blocked() && !error.kind().maybe_applied() => return puts,
             Err(error) => Err(error),
         };
         let places = outcomes.as_ref().ok().and_then(|outcomes| attempts.remove(&outcomes.len()));

@@ -7,12 +7,14 @@
 //! - `retry` retries until a response or the deadline.
 //! - `batcher` and `send_window` batch writes within and across partitions.
 //! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions.
-//! - `prefix` counts and deletes by prefix, and `transaction` collects reads and writes for one commit.
+//! - `prefix` counts and deletes by prefix, and `increment` adds to counters.
+//! - `transaction` collects reads and writes for one commit.
 //!
 //! Invariant: once an attempt may have been applied, the outcome stays unknown until the partition
 //! itself reports it.
 
 mod batcher;
+mod increment;
 mod multi_key;
 mod operations;
 mod prefix;

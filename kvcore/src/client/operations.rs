@@ -9,7 +9,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::batcher::{self, Batcher, Sending, Waiter};
-use super::retry;
+use super::retry::{self, WhenBlocked};
 use super::router::Router;
 use super::session::Session;
 use crate::rpc::Peer;
@@ -128,29 +128,6 @@ impl Client {
         self.limits.check_key(&key)?;
         match self.mutate(Mutation::Delete { key, if_revision }, timeout).await? {
             Outcome::Deleted { existed } => Ok(existed),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Adds to the integer that a key holds; the sum and its revision. `attempt` numbers it in the caller's own session.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if the value is no decimal integer or the sum overflows; as [`put`](Client::put).
-    pub async fn increment(
-        &self,
-        attempt: Option<Attempt>,
-        key: Bytes,
-        by: i64,
-        timeout: Duration,
-    ) -> Result<(i64, Revision)> {
-        self.limits.check_key(&key)?;
-        let increment = Mutation::Increment { key, by };
-        let outcome = match attempt {
-            Some(attempt) => self.run(attempt, increment, timeout).await?,
-            None => self.mutate(increment, timeout).await?,
-        };
-        match outcome {
-            Outcome::Incremented { value, revision } => Ok((value, revision)),
             _ => Err(unexpected()),
         }
     }
@@ -293,7 +270,7 @@ impl Client {
         }
     }
 
-    async fn mutate(&self, mutation: Mutation, timeout: Duration) -> Result<Outcome> {
+    pub(super) async fn mutate(&self, mutation: Mutation, timeout: Duration) -> Result<Outcome> {
         let room = self.in_flight.take(mutation.weight())?;
         let partition = mutation.key().and_then(|key| self.partition_of(key));
         match (partition, mutation) {
@@ -348,7 +325,7 @@ impl Client {
         mutation: Mutation,
         timeout: Duration,
     ) -> Result<Outcome> {
-        self.settle_renewed(partition, mutation, timeout, |_| {}).await
+        self.settle_renewed(partition, mutation, WhenBlocked::Retry, timeout, |_| {}).await
     }
 
     /// The same for a change that may not be wanted as a whole any more when it is tried again: before each attempt
@@ -357,6 +334,7 @@ impl Client {
         &self,
         partition: Option<PartitionId>,
         mutation: Mutation,
+        blocked: WhenBlocked,
         timeout: Duration,
         mut renew: impl FnMut(&mut Mutation) + Send,
     ) -> Result<Outcome> {
@@ -369,7 +347,8 @@ impl Client {
                 renew(&mut command.mutation);
                 to_send(partition, command.clone())
             };
-            let executed = self.attempt(partition, renewed, Freshness::default(), left).await;
+            let executed =
+                self.attempt(partition, renewed, Freshness::default(), blocked, left).await;
             let error = match executed.and_then(Outcome::try_from) {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
@@ -407,18 +386,19 @@ impl Client {
         freshness: Freshness,
         timeout: Duration,
     ) -> Result<message::Executed> {
-        self.attempt(partition, || execute.clone(), freshness, timeout).await
+        self.attempt(partition, || execute.clone(), freshness, WhenBlocked::Retry, timeout).await
     }
 
     /// The same with a request that is made anew for each attempt.
-    async fn attempt(
+    pub(super) async fn attempt(
         &self,
         partition: Option<PartitionId>,
         mut execute: impl FnMut() -> message::Execute + Send,
         freshness: Freshness,
+        blocked: WhenBlocked,
         timeout: Duration,
     ) -> Result<message::Executed> {
-        retry::until(timeout, self.seam.entropy.next_u64(), |left| {
+        retry::until_with(blocked, timeout, self.seam.entropy.next_u64(), |left| {
             let peer = match (&self.way, partition) {
                 (Way::Here(peer), _) => peer.clone(),
                 (Way::Routed(router), Some(partition)) if freshness.anywhere() => {
@@ -433,7 +413,9 @@ impl Client {
                     match &answer {
                         Ok(reply::Body::Executed(executed)) => router.heard(partition, executed),
                         Ok(_) => {}
-                        Err(error) if elsewhere(error.kind()) => router.failed(partition),
+                        Err(error) if elsewhere(error.kind()) && !error.is_blocked() => {
+                            router.failed(partition)
+                        }
                         Err(_) => {}
                     }
                 }

@@ -22,7 +22,28 @@ pub(super) const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Makes attempts until one succeeds, fails for good, or the time is up. Each is told how long it may
 /// take.
-pub(super) async fn until<T, F>(
+pub(super) fn until<T, F>(
+    timeout: Duration,
+    seed: u64,
+    attempt: impl FnMut(Duration) -> F,
+) -> impl Future<Output = Result<T>>
+where
+    F: Future<Output = Result<T>>,
+{
+    until_with(WhenBlocked::Retry, timeout, seed, attempt)
+}
+
+/// What to do about an attempt that a transaction has blocked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WhenBlocked {
+    Retry,
+    /// Return its error, unless an earlier attempt may have been applied.
+    Return,
+}
+
+/// As [`until`].
+pub(super) async fn until_with<T, F>(
+    blocked: WhenBlocked,
     timeout: Duration,
     seed: u64,
     mut attempt: impl FnMut(Duration) -> F,
@@ -55,6 +76,15 @@ where
             maybe_applied = true;
             // One that ended before its time did so for another reason: a lost link, a change of leader.
             if begun.elapsed() >= longest {
+                longest = longer.next().unwrap_or(longest);
+            }
+        }
+        if error.is_blocked() {
+            if blocked == WhenBlocked::Return && !maybe_applied {
+                return Err(error);
+            }
+            // A coordinator gives up just before the attempt's timeout. A large transaction may need longer.
+            if begun.elapsed() >= longest.mul_f32(0.8) {
                 longest = longer.next().unwrap_or(longest);
             }
         }
@@ -209,6 +239,27 @@ mod tests {
         };
         // Given up after 2 s and after 4 s.
         until(takes + ATTEMPT * 4, 1, attempt).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_that_needs_longer_than_the_first_attempt_succeeds() {
+        let attempt = |left: Duration| async move {
+            let votes = tokio::time::timeout(left.mul_f32(0.9), tokio::time::sleep(ATTEMPT * 3));
+            votes.await.map_err(|_| Error::locked())
+        };
+        until(ATTEMPT * 8, 1, attempt).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_blocked_call_is_returned_only_if_it_cannot_have_been_applied() {
+        for (mut errors, returned) in [
+            (vec![Error::locked()], true),
+            (vec![Error::locked(), Error::new(Kind::Timeout, "no")], false),
+        ] {
+            let attempt = |_| std::future::ready(errors.pop().map_or(Ok(()), Err));
+            let result = until_with(WhenBlocked::Return, ATTEMPT, 1, attempt).await;
+            assert_eq!(result.is_err_and(|error| error.is_blocked()), returned);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -212,7 +212,7 @@ impl Replica {
                 let priority = self.new_priority();
                 let _release = self.reservations.release_on_drop(priority);
                 let footprint = keys.iter().map(|key| Access::Read(key)).collect();
-                self.reservations.add(priority, Arc::new(footprint));
+                self.reservations.add(priority, Arc::new(footprint), TURN_WAIT);
                 let view = self
                     .locks
                     .wait(Instant::now() + TURN_WAIT, || self.group.look(unlocked).transpose());

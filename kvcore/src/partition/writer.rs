@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
 use super::replica::Replica;
-use super::transactions::{Coordinating, Footprint, Overdue};
+use super::transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 use crate::types::transaction::{AttemptId, Priority};
 use crate::types::{Command, Mutation, Outcome, Result};
 
@@ -49,16 +49,21 @@ impl Replica {
         held: Box<dyn Send>,
         timeout: Duration,
     ) -> Result<Outcome> {
-        let deadline = Instant::now() + LOCK_WAIT.min(timeout / 2);
+        let longest = LOCK_WAIT.min(timeout / 2);
+        let deadline = Instant::now() + longest;
         let (priority, held) = (self.new_priority(), Arc::new(Mutex::new(held)));
         let _release = self.reservations.release_on_drop(priority);
+        let mut turn = priority;
         loop {
-            let outcome = self.try_write(command.clone(), priority, Box::new(held.clone())).await?;
+            let outcome = self.try_write(command.clone(), turn, Box::new(held.clone())).await?;
             let left = deadline.saturating_duration_since(Instant::now());
             if outcome != Outcome::Contended || left.is_zero() {
                 return self.proposer.result_of(outcome);
             }
-            self.reserve(priority, command.mutation.accesses().collect(), left).await;
+            let (footprint, wait) = (command.mutation.accesses().collect(), left.min(longest / 2));
+            if !self.reserve(priority, footprint, wait, TURN_WAIT).await {
+                turn = priority.exempt();
+            }
         }
     }
 
@@ -75,7 +80,11 @@ impl Replica {
         if self.must_wait(&command.mutation, priority) {
             return Ok(Outcome::Contended);
         }
-        let outcome = self.proposer.submit(command, held).await?;
+        let outcome = self
+            .proposer
+            .submit(command, held)
+            .instrument(trace_span!(target: "stages", "write"))
+            .await?;
         if matches!(outcome, Outcome::Committed { .. }) {
             self.reservations.release(priority);
         }
@@ -89,12 +98,20 @@ impl Replica {
             || self.reservations.hold_back(priority, || Arc::new(mutation.accesses().collect()))
     }
 
-    /// Reserves keys and waits for their turn, for at most `wait`. An empty footprint releases the reservation.
-    pub async fn reserve(&self, priority: Priority, footprint: Footprint, wait: Duration) {
-        match footprint.is_empty() {
-            true => self.reservations.release(priority),
-            false => self.reservations.take_turn(priority, Arc::new(footprint), wait).await,
+    /// Reserves keys, and waits for their turn. False if that takes longer than `wait`. The reservation then lasts for
+    /// `hold`. An empty footprint releases it.
+    pub async fn reserve(
+        &self,
+        priority: Priority,
+        footprint: Footprint,
+        wait: Duration,
+        hold: Duration,
+    ) -> bool {
+        if footprint.is_empty() {
+            self.reservations.release(priority);
+            return true;
         }
+        self.reservations.take_turn(priority, Arc::new(footprint), wait, hold).await
     }
 
     /// The priority of an operation that begins now.

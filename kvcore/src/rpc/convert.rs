@@ -1,5 +1,7 @@
 //! Conversions between protobuf messages and the types in `types`.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::message::{self, commit_check, execute, executed, outcome, reply, request};
@@ -80,6 +82,7 @@ pub fn failure(error: &Error) -> message::Failure {
         revision: error.revision(),
         log_time_ms: error.log_time_ms(),
         check: error.failed_check().and_then(|check| check.try_into().ok()),
+        blocked: error.is_blocked(),
     }
 }
 
@@ -89,6 +92,9 @@ pub fn error(failure: message::Failure) -> Error {
     let mut error = Error::new(kind, failure.message);
     if let Some(revision) = failure.revision {
         error = error.at_revision(revision);
+    }
+    if failure.blocked {
+        error = error.blocked();
     }
     if let Some(check) = failure.check {
         error = error.at_check(check);
@@ -263,12 +269,18 @@ pub fn checks(checks: &[message::CommitCheck]) -> Result<Vec<Check>> {
 }
 
 /// The request that reserves what a part reads and writes.
-pub fn reserve(partition: PartitionId, part: &Part, priority: Priority) -> execute::Operation {
+pub fn reserve(
+    partition: PartitionId,
+    part: &Part,
+    priority: Priority,
+    hold: Duration,
+) -> execute::Operation {
     let mut commit = commit(part.clone(), Some(priority));
     commit.writes.iter_mut().for_each(|write| write.value = None);
     execute::Operation::Reserve(message::Reserve {
         partition: partition.0.into(),
         commit: Some(commit),
+        hold_ms: hold.as_millis().try_into().unwrap_or(u32::MAX),
     })
 }
 

@@ -117,6 +117,7 @@ struct Inner {
     failed_check: Option<u32>,
     log_time_ms: Option<u64>,
     unreadable: bool,
+    blocked: bool,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
@@ -130,6 +131,7 @@ impl Error {
             failed_check: None,
             log_time_ms: None,
             unreadable: false,
+            blocked: false,
             source: None,
         }))
     }
@@ -145,6 +147,7 @@ impl Error {
             Kind::Unavailable,
             "a key is locked by an unfinished transaction; retry, and if it persists check that every partition has a quorum",
         )
+        .blocked()
     }
 
     /// The `Conflict` of a commit whose check has failed. `revision` is the key's, or `None` for a range.
@@ -154,7 +157,7 @@ impl Error {
             Some(0) => "a check failed: the key does not exist",
             Some(_) => "a check failed: the key has another revision",
         };
-        let error = Error::new(Kind::Conflict, message).at_check(check).with("check", check);
+        let error = Error::new(Kind::Conflict, message).at_check(check);
         match revision {
             Some(revision) => error.at_revision(revision).with("revision", revision),
             None => error,
@@ -223,6 +226,18 @@ impl Error {
         self
     }
 
+    /// Marks the error as the answer of a working leader that had to wait for a transaction or another partition.
+    #[must_use]
+    pub(crate) fn blocked(mut self) -> Error {
+        self.0.blocked = true;
+        self
+    }
+
+    /// Whether the error is marked as [`blocked`](Error::blocked).
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.0.blocked
+    }
+
     /// Changes the kind, for a caller that has more context than the error's origin.
     #[must_use]
     pub fn into_kind(mut self, kind: Kind) -> Error {
@@ -238,6 +253,7 @@ impl Error {
         error.0.failed_check = self.0.failed_check;
         error.0.log_time_ms = self.0.log_time_ms;
         error.0.unreadable = self.0.unreadable;
+        error.0.blocked = self.0.blocked;
         error
     }
 

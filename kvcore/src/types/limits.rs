@@ -18,6 +18,8 @@ pub const BATCH_OPERATIONS: usize = 10_000;
 pub const READ_KEYS: usize = 10_000;
 /// Maximum ranges that a transaction checks.
 pub const TRANSACTION_RANGES: usize = 256;
+/// Maximum bytes of a transaction's range checks, times the number of partitions.
+pub const TRANSACTION_RANGE_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum bytes of prepared transactions per partition, plus one transaction. Further ones wait.
 pub const PREPARED_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum response size of a multi-key read, in bytes.
@@ -182,6 +184,12 @@ pub(crate) fn check_transaction_reads(keys: usize, bytes: usize) -> Result<()> {
 /// Checks how many ranges a transaction checks.
 pub(crate) fn check_transaction_ranges(ranges: usize) -> Result<()> {
     too_many("transaction reads too many ranges; split it", ranges, TRANSACTION_RANGES)
+}
+
+/// Checks the size of a transaction's range checks, summed over all partitions.
+pub(crate) fn check_transaction_range_bytes(bytes: usize) -> Result<()> {
+    let what = "transaction's ranges are too large for the number of partitions; use fewer or shorter ones";
+    too_large(what, bytes, TRANSACTION_RANGE_BYTES)
 }
 
 /// Checks how many writes a transaction has, and its size.

@@ -120,6 +120,12 @@ impl<B: AsRef<[u8]>> Part<B> {
         checks.chain(self.writes.iter().map(Change::weight)).sum()
     }
 
+    /// The weight of its range checks, which every partition gets.
+    pub fn range_weight(&self) -> usize {
+        let ranges = self.accesses().filter(|access| matches!(access, Access::Range(..)));
+        ranges.map(Access::weight).sum()
+    }
+
     /// The partition that coordinates the transaction: that of the first write, or else of the first check.
     pub fn home(&self, partitions: u16) -> PartitionId {
         match self.accesses().next() {
@@ -178,6 +184,14 @@ pub struct Priority {
     pub began_ms: u64,
     /// Random.
     pub nonce: u64,
+}
+
+impl Priority {
+    /// The priority of an operation that has waited long enough: no reservation holds it back.
+    #[must_use]
+    pub fn exempt(self) -> Priority {
+        Priority { began_ms: 0, ..self }
+    }
 }
 
 /// What the other partitions of a transaction have answered.

@@ -9,7 +9,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDes
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use self::Needs::{Admin, Node, Nothing, Read, User, Write};
+use self::Needs::{Admin, Node, Nothing, Read, ReadWrite, User, Write};
 use crate::plain::Raw;
 use crate::secure::{Authority, Link, Login, Secure, Wire, block_on, long};
 
@@ -19,6 +19,7 @@ enum Needs {
     User,
     Read,
     Write,
+    ReadWrite,
     Admin,
     Node,
 }
@@ -32,6 +33,17 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("distkv.v1.Kv.Put", r#"{"key": "a2V5"}"#, Write),
     ("distkv.v1.Kv.Delete", r#"{"key": "a2V5"}"#, Write),
     ("distkv.v1.Kv.Batch", r#"{"changes": [{"key": "a2V5"}]}"#, Write),
+    ("distkv.v1.Kv.Commit", r#"{"writes": [{"key": "a2V5"}]}"#, Write),
+    (
+        "distkv.v1.Kv.Commit",
+        r#"{"checks": [{"range": {"start": "a2V5NA==", "end": "a2V6"}}]}"#,
+        Read,
+    ),
+    ("distkv.v1.Kv.Increment", r#"{"key": "a2V5MQ=="}"#, ReadWrite),
+    ("distkv.v1.Kv.Count", r#"{"prefix": "a2V5MQ=="}"#, Read),
+    ("distkv.v1.Kv.Count", "{}", Admin),
+    // No key has this prefix, so only the scan is made. The deletes are batches.
+    ("distkv.v1.Kv.DeletePrefix", r#"{"prefix": "a2V5Mw=="}"#, Read),
     ("distkv.v1.Cluster.Describe", "{}", User),
     ("distkv.v1.Cluster.Routes", "{}", User),
     ("distkv.v1.Cluster.Plan", "{}", Admin),
@@ -56,6 +68,19 @@ const MESSAGES: &[(&str, &str, Needs)] = &[
     ("execute", r#"{"delete": {"key": "a2V5"}}"#, Write),
     ("execute", r#"{"batch": {"changes": [{"key": "a2V5"}]}}"#, Write),
     ("execute", r#"{"batch": {"changes": [{"key": "a2V5"}, {"key": "a2V6"}]}}"#, Admin),
+    ("execute", r#"{"increment": {"key": "a2V5"}}"#, ReadWrite),
+    ("execute", r#"{"commit": {"checks": [{"key": {"key": "a2V5"}}]}}"#, Read),
+    ("execute", r#"{"commit": {"checks": [{"range": {"start": "a2V5"}}]}}"#, Admin),
+    ("execute", r#"{"commit": {"writes": [{"key": "a2V5"}]}}"#, Write),
+    ("execute", r#"{"commit": {"writes": [{"key": "a2V5"}, {"key": "a2V6"}]}}"#, Admin),
+    (
+        "execute",
+        r#"{"commit": {"checks": [{"key": {"key": "a2V5"}}], "writes": [{"key": "a2V5"}]}}"#,
+        ReadWrite,
+    ),
+    ("execute", r#"{"reserve": {"commit": {"checks": [{"key": {"key": "a2V5"}}]}}}"#, Read),
+    ("execute", r#"{"reserve": {"commit": {"writes": [{"key": "a2V5"}]}}}"#, Write),
+    ("execute", r#"{"participate": {}}"#, Node),
     ("route", "{}", User),
     ("describe", "{}", User),
     ("check", "{}", User),
@@ -157,7 +182,11 @@ struct Caller {
 
 impl Caller {
     fn expects(&self, needs: Needs) -> Option<Kind> {
-        (needs != Nothing && !self.may.contains(&needs)).then_some(self.refusal)
+        match needs {
+            Nothing => None,
+            ReadWrite => self.expects(Read).or(self.expects(Write)),
+            _ => (!self.may.contains(&needs)).then_some(self.refusal),
+        }
     }
 
     async fn check_rpcs(&self, wire: &Wire) {
@@ -256,6 +285,11 @@ fn valid_credentials_allow_exactly_what_was_granted() {
             ("an unknown user", cluster.ca.login("unknown"), &[]),
             ("no permission", cluster.user("other", Permission::ReadWrite, "key2").await, &[User]),
             ("a reader", cluster.user("reader", Permission::Read, "key").await, &[User, Read]),
+            (
+                "an editor",
+                cluster.user("editor", Permission::ReadWrite, "key").await,
+                &[User, Read, Write],
+            ),
             ("a writer", cluster.user("writer", Permission::Write, "key").await, &[User, Write]),
             (
                 "a reader's token",
@@ -274,6 +308,19 @@ fn valid_credentials_allow_exactly_what_was_granted() {
             Caller { name, login, may, refusal: Kind::PermissionDenied }.check(&cluster).await;
         }
     });
+}
+
+#[test]
+fn a_reader_cannot_delete_a_prefix() {
+    let cluster = Secure::start(1);
+    cluster.admin().put("key".into(), "".into(), long()).wait().unwrap();
+    block_on(async {
+        let wire = cluster.wire(0, &cluster.user("reader", Permission::Read, "key").await);
+        let method = methods(&descriptors()).into_iter().find(|it| it.name() == "DeletePrefix");
+        let denial = rpc(&wire, &method.unwrap(), r#"{"prefix": "a2V5"}"#).await;
+        assert_eq!(denial, Some(Kind::PermissionDenied));
+    });
+    assert!(cluster.admin().get("key".into(), long()).wait().unwrap().is_some());
 }
 
 #[test]

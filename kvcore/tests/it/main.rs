@@ -19,3 +19,5 @@ mod protocol;
 mod replica_ids;
 mod replicas;
 mod secure;
+mod transaction_crashes;
+mod transactions;

@@ -596,3 +596,45 @@ fn a_node_without_a_quorum_is_alive_but_not_serving() {
     eventually("it serves again", || serves(""));
     cluster.close();
 }
+
+#[test]
+fn commits_and_increments_apply_once_at_whichever_node() {
+    let cluster = Cluster::start(3, 8, false);
+    runtime().block_on(async {
+        let one = Reflecting::connect(&cluster.node(0).address()).await;
+        let other = Reflecting::connect(&cluster.node(2).address()).await;
+        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
+        let not_after = (now.as_millis() + 600_000).to_string();
+        let attempt =
+            |sequence| json!({"session": "7", "sequence": sequence, "notAfterMs": not_after});
+        // "a" to "e".
+        let keys = ["YQ==", "Yg==", "Yw==", "ZA==", "ZQ=="];
+        let checks = keys.map(|key| json!({"key": {"key": key}}));
+        let writes = keys.map(|key| json!({"key": key, "value": "NDE="}));
+        let commit =
+            |sequence| json!({"checks": checks, "writes": writes, "attempt": attempt(sequence)});
+        let first = one.one("Commit", commit(1)).await.unwrap();
+        assert!(first["results"][4]["put"]["revision"].is_string(), "{first}");
+        assert_eq!(other.one("Commit", commit(1)).await.unwrap(), first);
+        let conflict = other.one("Commit", commit(2)).await.unwrap_err();
+        let (reason, metadata) = info(&conflict);
+        assert_eq!((conflict.code(), reason.as_str()), (Code::Aborted, "CONFLICT"));
+        let failed: usize = metadata["check"].parse().unwrap();
+        assert_eq!(json!(metadata["revision"]), first["results"][failed]["put"]["revision"]);
+        let empty_check = json!({"checks": [{}], "writes": [{"key": "YQ=="}]});
+        assert_eq!(one.one("Commit", empty_check).await.unwrap_err().code(), Code::InvalidArgument);
+
+        for node in [&one, &other] {
+            let increment = json!({"key": "YQ==", "attempt": attempt(3)});
+            assert_eq!(node.one("Increment", increment).await.unwrap()["value"], "42");
+        }
+        assert_eq!(one.one("Count", json!({})).await.unwrap()["count"], "5");
+        let refused = one.one("DeletePrefix", json!({})).await.unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument);
+        assert_eq!(
+            one.one("DeletePrefix", json!({"allowAll": true})).await.unwrap()["deleted"],
+            "5"
+        );
+    });
+    cluster.close();
+}

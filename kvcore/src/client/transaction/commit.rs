@@ -5,14 +5,31 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::client::operations::{Attempt, Client, unexpected};
-use crate::client::retry::LONGEST;
+use crate::client::retry::{LONGEST, WhenBlocked};
 use crate::types::transaction::{Check, Part, Priority};
-use crate::types::{Error, Kind, Mutation, Outcome, Result};
+use crate::types::{Error, Freshness, Kind, Mutation, Outcome, Result};
 
 /// Bytes of a key that an error shows.
 const SHOWN: usize = 64;
 
+/// An operation's place among contending ones.
+#[derive(Clone, Copy)]
+pub(super) struct Turn {
+    pub(super) priority: Priority,
+    /// From this time on it no longer waits for reservations, so that they cannot block it until its timeout.
+    pub(super) exempt_at: Instant,
+}
+
 impl Client {
+    /// The turn of an operation that begins now.
+    pub(super) fn turn(&self, timeout: Duration) -> Turn {
+        let (began_ms, nonce) = (self.seam.clock.wall_ms(), self.seam.entropy.next_u64());
+        Turn {
+            priority: Priority { began_ms, nonce },
+            exempt_at: Instant::now() + timeout.min(LONGEST) / 2,
+        }
+    }
+
     /// Applies the writes atomically if all checks hold, and returns the result of each write. `attempt` numbers it in
     /// the caller's own session.
     ///
@@ -22,7 +39,20 @@ impl Client {
         &self,
         attempt: Option<Attempt>,
         part: Part,
-        priority: Option<Priority>,
+        timeout: Duration,
+    ) -> Result<Vec<Outcome>> {
+        let committed = self.commit_in_turn(attempt, part, self.turn(timeout), timeout).await;
+        committed.map_err(|error| match error.failed_check() {
+            Some(index) => error.with("check", index),
+            None => error,
+        })
+    }
+
+    pub(super) async fn commit_in_turn(
+        &self,
+        attempt: Option<Attempt>,
+        part: Part,
+        turn: Turn,
         timeout: Duration,
     ) -> Result<Vec<Outcome>> {
         attempt.as_ref().map_or(Ok(()), Attempt::check)?;
@@ -34,11 +64,28 @@ impl Client {
         let deadline = Instant::now() + timeout.min(LONGEST);
         let home = Some(part.home(self.partitions(timeout).await.map_err(nothing_applied)?));
         let (checks, read_only) = (part.checks.clone(), part.writes.is_empty());
-        let commit = Mutation::Commit { part, votes: None, priority };
-        let left = deadline.saturating_duration_since(Instant::now());
+        let commit = Mutation::Commit { part, votes: None, priority: Some(turn.priority) };
+        let renew = |commit: &mut Mutation| {
+            if let (Mutation::Commit { priority, .. }, true) =
+                (commit, Instant::now() >= turn.exempt_at)
+            {
+                *priority = Some(turn.priority.exempt());
+            }
+        };
+        let (left, retry) =
+            (deadline.saturating_duration_since(Instant::now()), WhenBlocked::Retry);
         let outcome = match attempt {
-            Some(attempt) => self.command(home, attempt.command(commit), left).await,
-            None => self.settle(home, commit, left).await,
+            Some(attempt) => {
+                let mut command = attempt.command(commit);
+                let request = || {
+                    renew(&mut command.mutation);
+                    command.clone().into()
+                };
+                self.attempt(home, request, Freshness::default(), retry, left)
+                    .await
+                    .and_then(Outcome::try_from)
+            }
+            None => self.settle_renewed(home, commit, retry, left, renew).await,
         };
         match outcome {
             Ok(Outcome::Batch { outcomes }) => Ok(outcomes),

@@ -1,7 +1,10 @@
-//! Optimistic transactions: reads and writes are collected in a `buffer` and sent as one `commit`.
+//! Optimistic transactions.
 //!
-//! An attempt takes no locks, so a client that dies leaves none. After repeated conflicts it reserves its keys at their
-//! leaders, which lets large and slow transactions finish among small ones.
+//! - `buffer` collects the reads and writes of one attempt.
+//! - `commit` sends them as one request.
+//!
+//! An attempt takes no locks, so a client that dies leaves none. After a conflict it reserves its keys at their leaders,
+//! which lets large and slow transactions finish among small ones.
 
 mod buffer;
 mod commit;
@@ -16,22 +19,25 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::buffer::{Buffer, Range, Read};
-use self::commit::{naming, nothing_applied};
+use self::commit::{Turn, naming, nothing_applied};
 use super::operations::Client;
 use super::retry::LONGEST;
 use super::scan::{Query, Scan, just_behind};
-use crate::rpc::{convert, message};
-use crate::types::transaction::{Check, Part, Priority};
+use crate::rpc::convert;
+use crate::rpc::message::{self, executed};
+use crate::types::transaction::{Check, Part};
 use crate::types::{Error, Freshness, Kind, PartitionId, Result, limits};
 
-/// The conflict from which a transaction reserves its keys.
-const RESERVE_AFTER: u32 = 2;
 /// The timeouts of a reservation request, which waits for its turn, and of a release.
-const RESERVE_TIMEOUT: Duration = Duration::from_secs(1);
+const RESERVE_TIMEOUT: Duration = Duration::from_secs(2);
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
+/// A reservation lasts this long, to cover the wait at other partitions, plus three times as long as the last attempt took.
+const LEAST_HOLD: Duration = Duration::from_millis(600);
+/// The pause before a retry if reserving has failed.
+const PAUSE: Duration = Duration::from_millis(5);
 /// Partitions that are asked at once.
 const AT_ONCE: usize = 64;
-/// A retry with less time than this would probably end with an unknown outcome.
+/// A request of a retry with less time than this would probably end with an unknown outcome.
 const LEAST_FOR_RETRY: Duration = Duration::from_millis(50);
 /// Up to this many bytes, reading the keys again is cheaper than a commit.
 const REREAD_BYTES: usize = 1024 * 1024;
@@ -42,7 +48,9 @@ pub struct Transaction {
     client: Client,
     timeout: Duration,
     deadline: Instant,
-    priority: Priority,
+    turn: Turn,
+    /// When this attempt began.
+    begun: Instant,
     /// The conflicts of earlier attempts, and the last of them.
     conflicts: u32,
     last_conflict: Option<Arc<Error>>,
@@ -65,12 +73,12 @@ fn ended() -> Error {
 impl Client {
     /// Starts a transaction. The timeout covers all its attempts.
     pub fn begin_transaction(&self, timeout: Duration) -> Transaction {
-        let (began_ms, nonce) = (self.seam.clock.wall_ms(), self.seam.entropy.next_u64());
         Transaction {
             client: self.clone(),
             timeout,
             deadline: Instant::now() + timeout.min(LONGEST),
-            priority: Priority { began_ms, nonce },
+            turn: self.turn(timeout),
+            begun: Instant::now(),
             conflicts: 0,
             last_conflict: None,
             reserved: BTreeSet::new(),
@@ -87,7 +95,8 @@ impl Transaction {
     /// The time until the deadline, if there is any.
     fn left(&self) -> Result<Duration> {
         let left = self.deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() { Err(self.timed_out()) } else { Ok(left) }
+        let least = if self.conflicts == 0 { Duration::ZERO } else { LEAST_FOR_RETRY };
+        if left <= least { Err(self.timed_out()) } else { Ok(left) }
     }
 
     fn timed_out(&self) -> Error {
@@ -227,9 +236,9 @@ impl Transaction {
         let (state, mut this) = (self.state.lock().take(), self.clone());
         async move {
             let State { buffer, refused } = state.ok_or_else(ended)?;
-            let part = buffer.part();
+            let (part, took) = (buffer.part(), this.begun.elapsed());
             let finished = match refused {
-                Some(refused) if commit => Err(refused),
+                Some(refused) if commit => this.validate(&buffer, &part).await.and(Err(refused)),
                 _ if commit && !part.writes.is_empty() => this.commit(part.clone()).await,
                 _ => this.validate(&buffer, &part).await,
             };
@@ -237,7 +246,8 @@ impl Transaction {
                 Err(conflict) if conflict.failed_check().is_some() => {
                     this.conflicts += 1;
                     this.last_conflict = Some(Arc::new(conflict));
-                    if this.wait_for_retry(&part).await {
+                    if this.wait_for_retry(&part, LEAST_HOLD + 3 * took).await {
+                        this.begun = Instant::now();
                         this.state = Arc::new(Mutex::new(Some(State::default())));
                         return Ok(Some(this));
                     }
@@ -245,13 +255,13 @@ impl Transaction {
                 }
                 finished => finished,
             };
-            this.reserve(&Part::default(), RELEASE_TIMEOUT).await;
+            this.reserve(&Part::default(), Duration::ZERO, RELEASE_TIMEOUT).await;
             finished.map(|()| None)
         }
     }
 
     async fn commit(&self, part: Part) -> Result<()> {
-        self.client.commit(None, part, Some(self.priority), self.left()?).await.map(drop)
+        self.client.commit_in_turn(None, part, self.turn, self.left()?).await.map(drop)
     }
 
     /// Checks that all reads held at one moment.
@@ -274,39 +284,38 @@ impl Transaction {
         Ok(())
     }
 
-    /// Waits until the next attempt may start. False if there is no time for one.
-    async fn wait_for_retry(&mut self, part: &Part) -> bool {
-        let deadline = self.deadline;
-        let spare = || deadline.saturating_duration_since(Instant::now() + LEAST_FOR_RETRY);
-        let pause = Duration::from_micros(self.client.seam.entropy.next_u64() % 4000);
-        if spare().is_zero() {
-            return false;
+    /// Waits for the transaction's turn, for as long as it waits for reservations at all. False if no time is left.
+    async fn wait_for_retry(&mut self, part: &Part, hold: Duration) -> bool {
+        while let Ok(left) = self.left() {
+            match self.reserve(part, hold, RESERVE_TIMEOUT.min(left / 2)).await {
+                Some(false) if Instant::now() < self.turn.exempt_at => continue,
+                Some(_) => {}
+                None => tokio::time::sleep(PAUSE).await,
+            }
+            break;
         }
-        if self.conflicts < RESERVE_AFTER || !self.reserve(part, RESERVE_TIMEOUT.min(spare())).await
-        {
-            tokio::time::sleep(pause).await;
-        }
-        !spare().is_zero()
+        self.left().is_ok()
     }
 
-    /// Replaces the transaction's reservations by those for `part`, and waits for its turn. False if a request failed.
-    async fn reserve(&mut self, part: &Part, timeout: Duration) -> bool {
+    /// Replaces the transaction's reservations by those for `part`. Returns whether it is its turn in all partitions, or
+    /// `None` if a request failed.
+    async fn reserve(&mut self, part: &Part, hold: Duration, timeout: Duration) -> Option<bool> {
         if self.reserved.is_empty() && part.accesses().next().is_none() {
-            return true;
+            return Some(true);
         }
-        let Ok(partitions) = self.client.partitions(timeout).await else { return false };
-        let mut parts = part.split(partitions);
+        let mut parts = part.split(self.client.partitions(timeout).await.ok()?);
         for earlier in std::mem::replace(&mut self.reserved, parts.keys().copied().collect()) {
             parts.entry(earlier).or_default();
         }
-        let (client, priority) = (&self.client, self.priority);
+        let (client, priority) = (&self.client, self.turn.priority);
         let requests = stream::iter(parts).map(|(to, part)| async move {
-            let operation = Some(convert::reserve(to, &part, priority));
+            let operation = Some(convert::reserve(to, &part, priority, hold));
             let execute = message::Execute { operation, ..message::Execute::default() };
-            client.execute(Some(to), execute, Freshness::default(), timeout).await.is_ok()
+            let executed = client.execute(Some(to), execute, Freshness::default(), timeout).await;
+            Some(executed.ok()?.result == Some(executed::Result::Granted(true)))
         });
-        let all =
-            requests.buffer_unordered(AT_ONCE).fold(true, |all, ok| std::future::ready(all && ok));
-        tokio::time::timeout(timeout, all).await.unwrap_or(false)
+        let all = requests.buffer_unordered(AT_ONCE).collect::<Vec<_>>();
+        let answers = tokio::time::timeout(timeout, all).await.ok()?;
+        answers.into_iter().try_fold(true, |all, granted| Some(granted? && all))
     }
 }

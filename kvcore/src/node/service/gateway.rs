@@ -343,8 +343,7 @@ impl rpc::Front for Front {
         async move {
             let writes = request.writes.into_iter().map(change).collect();
             let part = Part::new(convert::checks(&request.checks)?, writes);
-            let outcomes =
-                client.commit(request.attempt.map(attempt), part, None, call.left()).await?;
+            let outcomes = client.commit(request.attempt.map(attempt), part, call.left()).await?;
             Ok(message::CommitResponse {
                 results: outcomes.into_iter().map(Ok).map(write_result).collect(),
             })

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::transactions::{coordinator, participant};
-use crate::node::admin::access;
+use super::transactions::requests::{require_transactions, transact};
 use crate::node::context::Core;
 use crate::partition::{Moment, Replica, Span, Value};
 use crate::placement::Assignment;
@@ -16,8 +15,8 @@ use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed, reply, request};
 use crate::types::transaction::{Access, Part};
 use crate::types::{
-    Change, Command, Consistency, Error, Freshness, Kind, Limits, NodeId, PartitionId, Result,
-    Room, Token, level, limits,
+    Command, Consistency, Error, Freshness, Kind, Limits, NodeId, PartitionId, Result, Room, Token,
+    limits,
 };
 
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
@@ -26,7 +25,7 @@ const HOPS: u32 = 2;
 /// The most that the answer to a request for many keys holds, in bytes, but for its first value.
 const VALUES_BYTES: usize = 4 * 1024 * 1024;
 /// About what a record of the state takes besides key and value, in bytes.
-const RECORD: usize = 256;
+pub(super) const RECORD: usize = 256;
 
 /// About what a request takes while it is under way, in bytes.
 pub(crate) fn weight(execute: &message::Execute) -> usize {
@@ -47,17 +46,6 @@ pub(crate) fn weight(execute: &message::Execute) -> usize {
         ) => convert::part_of(commit).map_or(0, |part| part.weight()),
         Some(execute::Operation::Participate(step)) => step.mutation.len(),
         _ => 0,
-    }
-}
-
-/// Admits a partition's part of a transaction, which may add to the state.
-pub(super) fn admit_part(core: &Core, part: &Part) -> Result<Option<Room>> {
-    let removes = part.writes.iter().all(|write| matches!(write, Change::Delete { .. }));
-    core.space.admit(removes)?;
-    if removes {
-        Ok(None)
-    } else {
-        core.storage.admit(part.weight() + (1 + part.writes.len()) * RECORD)
     }
 }
 
@@ -326,47 +314,6 @@ async fn write(
     command.mutation = command.mutation.detached();
     let outcome = replica.write_in_turn(command, held, timeout).await?;
     convert::executed(outcome, core.state().epoch())
-}
-
-/// Runs an operation of a transaction, as the leader.
-async fn transact(
-    core: &Core,
-    replica: &Replica,
-    execute: message::Execute,
-    room: Room,
-    timeout: Duration,
-) -> Result<message::Executed> {
-    let result = match execute.operation {
-        Some(execute::Operation::Participate(step)) => {
-            Some(participant::serve(core, replica, step, room).await?)
-        }
-        Some(execute::Operation::Reserve(reserve)) => {
-            let commit = convert::required(reserve.commit, "commit")?;
-            let priority = convert::required(commit.priority, "priority")?.into();
-            let footprint = convert::part_of(&commit)?.accesses().collect();
-            replica.reserve(priority, footprint, timeout / 2).await;
-            None
-        }
-        _ => {
-            require_transactions(core, replica, "a transaction").await?;
-            let mut command = Command::try_from(execute)?;
-            command.mutation = command.mutation.detached();
-            let outcome = coordinator::commit(core, replica, command, room, timeout).await?;
-            return convert::executed(outcome, core.state().epoch());
-        }
-    };
-    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
-}
-
-/// Checks that the cluster has reached the feature level of transactions.
-async fn require_transactions(core: &Core, replica: &Replica, feature: &str) -> Result<()> {
-    if core.state().level < level::TRANSACTIONS {
-        // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
-        drop(access::sync(core).await);
-    }
-    let current = core.state().level;
-    replica.raise_level(current);
-    level::require(current, level::TRANSACTIONS, feature)
 }
 
 /// Reads, from any replica that can prove to be as fresh as wanted.

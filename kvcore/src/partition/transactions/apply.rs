@@ -211,24 +211,32 @@ impl Partition {
     }
 
     fn failed_check(&mut self, part: &Part<&[u8]>, batch: &Batch) -> Result<Option<Outcome>> {
-        let mut named = None;
-        for (index, check) in &part.checks {
-            let revision = match *check {
-                Check::Revision { key, revision } => match self.stored(key, batch)?.revision {
-                    current if current == revision => continue,
-                    current => Some(current),
-                },
-                Check::Range { start, end } => {
-                    let named = named.get_or_insert_with(|| self.named_keys(part));
-                    match self.has_other_key(start, end, named, batch)? {
-                        true => None,
-                        false => continue,
+        let (mut ranges, mut failed) = (Vec::new(), None);
+        for &(index, ref check) in &part.checks {
+            match *check {
+                Check::Range { start, end } => ranges.push((start, end, index)),
+                Check::Revision { key, revision } => {
+                    let current = self.stored(key, batch)?.revision;
+                    if current != revision {
+                        failed =
+                            Some(Outcome::CheckFailed { check: index, revision: Some(current) });
+                        break;
                     }
                 }
-            };
-            return Ok(Some(Outcome::CheckFailed { check: *index, revision }));
+            }
         }
-        Ok(None)
+        // In key order, so that overlapping ranges are read once.
+        ranges.sort_unstable();
+        let (mut named, mut read_up_to) = (None, &[][..]);
+        for (start, end, check) in ranges {
+            let named = named.get_or_insert_with(|| self.named_keys(part));
+            if self.has_other_key(start.max(read_up_to), end, named, batch)? {
+                return Ok(Some(Outcome::CheckFailed { check, revision: None }));
+            }
+            let Some(end) = end else { break };
+            read_up_to = read_up_to.max(end);
+        }
+        Ok(failed)
     }
 
     /// The engine keys of the revision checks.

@@ -2,7 +2,7 @@
 //!
 //! The leader holds back a write that conflicts with the reservation of an older operation. Nothing depends on that for
 //! safety, so reservations live only in the leader's memory and expire quickly. An operation waits only for older ones
-//! and holds no locks meanwhile, so waiting cannot deadlock.
+//! and holds no locks meanwhile, so waiting cannot deadlock. One that has waited for long makes itself exempt.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +16,10 @@ use super::locks::Locks;
 use crate::types::transaction::{Access, Priority};
 use crate::types::{Budget, Room};
 
-/// The longest that an operation waits for its turn, and that a reservation lasts after the wait.
+/// The longest that one request waits for its turn.
 pub const TURN_WAIT: Duration = Duration::from_millis(500);
+/// The longest that a reservation lasts after that wait.
+const LONGEST_HOLD: Duration = Duration::from_secs(3);
 /// Reservations per partition, and their total bytes. An operation beyond these limits waits without one.
 const COUNT: usize = 1024;
 const BYTES: usize = 4 * 1024 * 1024;
@@ -32,8 +34,6 @@ pub(in crate::partition) struct Reservations {
 struct Reservation {
     footprint: Arc<Footprint>,
     expires: Instant,
-    /// It has waited for as long as allowed, so older reservations no longer hold it back.
-    exempt: bool,
     _room: Room,
 }
 
@@ -52,35 +52,43 @@ impl Reservations {
     }
 
     /// Adds or replaces a reservation.
-    pub(in crate::partition) fn add(&self, priority: Priority, footprint: Arc<Footprint>) {
+    pub(in crate::partition) fn add(
+        &self,
+        priority: Priority,
+        footprint: Arc<Footprint>,
+        hold: Duration,
+    ) {
         self.locks.note_used();
         let (mut all, now) = (self.all.lock(), Instant::now());
         all.retain(|owner, reservation| *owner != priority && reservation.expires > now);
         let bytes: usize = footprint.accesses().map(Access::weight).sum();
         if let (Ok(room), true) = (self.budget.take(bytes), all.len() < COUNT) {
-            let expires = now + TURN_WAIT;
-            all.insert(priority, Reservation { footprint, expires, exempt: false, _room: room });
+            let expires = now + hold.min(LONGEST_HOLD);
+            all.insert(priority, Reservation { footprint, expires, _room: room });
         }
     }
 
-    /// Reserves, and waits until no lock and no older reservation conflicts, for at most `wait`.
+    /// Reserves, and waits until no lock and no older reservation conflicts. False if that takes longer than `wait`.
+    /// Either way the reservation then lasts for `hold`.
     pub(in crate::partition) async fn take_turn(
         &self,
         priority: Priority,
         footprint: Arc<Footprint>,
         wait: Duration,
-    ) {
-        self.add(priority, footprint.clone());
+        hold: Duration,
+    ) -> bool {
+        self.add(priority, footprint.clone(), 2 * TURN_WAIT);
         let free = || {
             let blocked = self.locks.blocks(footprint.accesses())
                 || self.hold_back(priority, || footprint.clone());
             (!blocked).then_some(())
         };
         let granted = self.locks.wait(Instant::now() + wait.min(TURN_WAIT), free).await.is_some();
-        self.add(priority, footprint);
+        // It may have been released meanwhile.
         if let Some(own) = self.all.lock().get_mut(&priority) {
-            own.exempt = !granted;
+            own.expires = Instant::now() + hold.min(LONGEST_HOLD);
         }
+        granted
     }
 
     /// Whether an operation must wait for an older one.
@@ -90,9 +98,7 @@ impl Reservations {
         footprint: impl FnOnce() -> Arc<Footprint>,
     ) -> bool {
         let mut all = self.all.lock();
-        if all.range(..priority).next().is_none()
-            || all.get(&priority).is_some_and(|own| own.exempt)
-        {
+        if priority == priority.exempt() || all.range(..priority).next().is_none() {
             return false;
         }
         let (footprint, now) = (footprint(), Instant::now());
@@ -123,30 +129,24 @@ mod tests {
     async fn a_reservation_holds_back_younger_conflicting_operations_until_it_expires() {
         let reservations = Reservations::new(Locks::default());
         let [old, middle, young] = [1, 2, 3].map(|began_ms| Priority { began_ms, nonce: 0 });
-        reservations.add(middle, writing(b"a"));
+        reservations.add(middle, writing(b"a"), Duration::MAX);
         assert!(reservations.hold_back(young, || writing(b"a")));
         assert!(!reservations.hold_back(young, || writing(b"b")));
         assert!(!reservations.hold_back(middle, || writing(b"a")));
         assert!(!reservations.hold_back(old, || writing(b"a")));
-        tokio::time::advance(TURN_WAIT).await;
+        tokio::time::advance(LONGEST_HOLD).await;
         assert!(!reservations.hold_back(young, || writing(b"a")));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn renewing_a_reservation_cannot_block_others_for_ever() {
+    async fn turns_go_by_age_and_nothing_holds_back_an_exempt_operation() {
         let reservations = Reservations::new(Locks::default());
-        let [old, young] = [1, 2].map(|began_ms| Priority { began_ms, nonce: 0 });
-        let renew = async {
-            loop {
-                reservations.add(old, writing(b"a"));
-                tokio::time::sleep(TURN_WAIT / 4).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = renew => {}
-            () = reservations.take_turn(young, writing(b"a"), Duration::MAX) => {}
-        }
-        assert!(!reservations.hold_back(young, || writing(b"a")));
+        let [old, young] = [0, 2].map(|began_ms| Priority { began_ms, nonce: began_ms });
+        let turn = |of| reservations.take_turn(of, writing(b"a"), Duration::MAX, LONGEST_HOLD);
+        assert!(turn(old).await);
+        assert!(!turn(young).await);
+        assert!(!reservations.hold_back(young.exempt(), || writing(b"a")));
+        reservations.release(old);
+        assert!(turn(young).await);
     }
 }

@@ -131,7 +131,7 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
         let finalized = upgrade("finalize");
         upgrade("status")
             .stdout
-            .starts_with("feature level 2")
+            .starts_with("feature level 3")
             .then_some(())
             .ok_or(finalized.stderr)
     });

@@ -11,19 +11,25 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
 
+use super::requests::admit_part;
 use super::{participant, trace_step};
 use crate::node::context::Core;
-use crate::node::service::kv;
 use crate::partition::{Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
 use crate::types::command::Written;
 use crate::types::transaction::{AttemptId, Part, Priority, Step, Votes};
-use crate::types::{Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room, Token};
+use crate::types::{
+    Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room, Token, limits,
+};
 
 /// Partitions that are asked at once.
 const AT_ONCE: usize = 64;
 /// The longest wait for a participant's vote. Other participants hold their locks meanwhile.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Each so many bytes of a transaction add a second to that.
+const BYTES_PER_SECOND: usize = 256 * 1024;
+/// The wait for the other votes after a negative one. Aborting at once could overtake a Prepare and leave it to the sweep.
+const LATE_VOTES: Duration = Duration::from_millis(100);
 /// The pause between attempts doubles from the first to the longest.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(32);
@@ -49,7 +55,7 @@ struct Coordinator<'a> {
 ///
 /// # Errors
 /// `Unavailable` if a partition could not prepare; `StorageFull`, `Overloaded`, `Timeout`. Refusals are outcomes.
-pub(in crate::node::service) async fn commit(
+pub(super) async fn commit(
     core: &Core,
     replica: &Replica,
     mut command: Command,
@@ -60,13 +66,16 @@ pub(in crate::node::service) async fn commit(
         return Err(Error::internal("the command is not a commit"));
     };
     let (begun, partitions) = (Instant::now(), core.state().config.partitions);
+    let copies = part.range_weight() * usize::from(partitions);
+    limits::check_transaction_range_bytes(copies)?;
+    room.grow(copies)?;
     let placement = part.writes.iter().map(|write| Token::of(write.key()).partition(partitions));
     let (placement, mut others) = (placement.collect(), part.split(partitions));
     *part = others.remove(&replica.partition()).unwrap_or_default();
     let mut coordinator = Coordinator {
         core,
         replica,
-        held: Arc::new((room, kv::admit_part(core, part)?)),
+        held: Arc::new((room, admit_part(core, part)?)),
         priority: priority.unwrap_or_else(|| replica.new_priority()),
         command,
         others,
@@ -143,7 +152,9 @@ impl Coordinator<'_> {
         cleanup: &mut Cleanup<'_>,
     ) -> Result<Option<Votes>> {
         let (core, priority, deadline) = (self.core, Some(self.priority), self.deadline);
-        let longest = core.config.timers.for_network(VOTE_TIMEOUT);
+        let seconds = self.others.values().map(Part::weight).sum::<usize>() / BYTES_PER_SECOND;
+        let longest =
+            core.config.timers.for_network(VOTE_TIMEOUT) + Duration::from_secs(seconds as u64);
         let asked = self.others.clone().into_iter().map(|(to, part)| async move {
             let timeout = deadline.saturating_duration_since(Instant::now()).min(longest);
             let prepare = Mutation::Prepare { attempt, part };
@@ -152,7 +163,16 @@ impl Coordinator<'_> {
         let mut votes = stream::iter(asked).buffer_unordered(AT_ONCE);
         let mut results = BTreeMap::<PartitionId, std::vec::IntoIter<Written>>::new();
         let (mut failed, mut unavailable, mut contended) = (BTreeMap::new(), None, false);
-        while let Some((from, vote)) = votes.next().await {
+        let mut give_up = None;
+        loop {
+            if contended || !failed.is_empty() || unavailable.is_some() {
+                give_up.get_or_insert_with(|| Instant::now() + LATE_VOTES);
+            }
+            let next = match give_up {
+                Some(at) => tokio::time::timeout_at(at, votes.next()).await.ok().flatten(),
+                None => votes.next().await,
+            };
+            let Some((from, vote)) = next else { break };
             match vote {
                 Ok(Outcome::Committed { results: own, .. }) => {
                     results.insert(from, own.into_iter());
@@ -210,7 +230,7 @@ impl Coordinator<'_> {
         let requests: Vec<_> = (self.contended.iter())
             .map(|to| {
                 let part = if wanted { self.others.get(to).unwrap_or(own) } else { &nothing };
-                convert::reserve(*to, part, self.priority)
+                convert::reserve(*to, part, self.priority, TURN_WAIT)
             })
             .collect();
         let sent = stream::iter(requests).for_each_concurrent(AT_ONCE, |request| async move {
@@ -225,6 +245,7 @@ fn not_applied(error: Error) -> Error {
     match error.kind() {
         Kind::StorageFull | Kind::Overloaded | Kind::TooLarge | Kind::Corruption => error,
         _ => Error::new(Kind::Unavailable, "a partition of the transaction is unavailable")
+            .blocked()
             .because(error),
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
+use super::requests::admit_part;
 use super::trace_step;
 use crate::node::context::Core;
 use crate::node::outbox;
@@ -54,7 +55,7 @@ pub(super) async fn ask(
 }
 
 /// Serves such a request, as the leader.
-pub(in crate::node::service) async fn serve(
+pub(super) async fn serve(
     core: &Core,
     replica: &Replica,
     request: message::Participate,
@@ -67,7 +68,7 @@ pub(in crate::node::service) async fn serve(
             let (partitions, here) = (core.state().config.partitions, replica.partition());
             core.config.limits.check_transaction(part)?;
             kv::named(partitions, here.0.into(), kv::keys(part))?;
-            (kv::admit_part(core, part)?, "prepare_received", "prepare_applied")
+            (admit_part(core, part)?, "prepare_received", "prepare_applied")
         }
         // Always admitted, because it releases locks.
         Mutation::Complete { steps } if steps.len() <= outbox::BATCH => {

@@ -1,0 +1,313 @@
+//! Transactions on three in-process nodes: atomicity, isolation, progress under contention, limits.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use kvcore::api::{
+    Bytes, CallOptions, Change, Changed, Check, Client, ClientOptions, Error, Kind, Node,
+    NodeOptions, Result, ScanOptions, Transaction, limits,
+};
+use proptest::prelude::*;
+use proptest::test_runner::{Config, TestRng, TestRunner};
+
+use crate::cluster::{Cluster, End, eventually, get, metric, put};
+use crate::secure::long;
+
+fn account(number: usize) -> Bytes {
+    format!("account/{number}").into()
+}
+
+pub fn number(value: Option<Bytes>) -> i64 {
+    value.map_or(0, |value| str::from_utf8(&value).unwrap().parse().unwrap())
+}
+
+pub fn add(tx: &Transaction, key: Bytes, amount: i64) -> Result<()> {
+    let balance = number(tx.get(key.clone()).wait()?);
+    tx.put(key, (balance + amount).to_string().into())
+}
+
+pub fn prefix(prefix: &'static str) -> ScanOptions {
+    ScanOptions { prefix: Some(prefix.into()), ..ScanOptions::default() }
+}
+
+fn set(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Change {
+    Change::Put { key: key.into(), value: value.into() }
+}
+
+fn no_locks_remain(cluster: &Cluster) {
+    eventually("no locks remain", || {
+        (0..3).all(|node| metric(cluster.node(node), "transactions_prepared") == 0)
+    });
+}
+
+#[test]
+fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
+    let cluster = Cluster::start(3, 8, true);
+    let by_key = |tx: &Transaction| (0..10).map(|n| tx.get(account(n)).wait().map(number)).sum();
+    let by_scan = |tx: &Transaction| {
+        Ok(tx.scan(prefix("account/")).wait()?.into_iter().map(|(_, it)| number(Some(it))).sum())
+    };
+    let (done, rounds) = (AtomicBool::new(false), [const { AtomicU64::new(0) }; 21]);
+    std::thread::scope(|scope| {
+        let _end = End(&done);
+        for (worker, rounds) in rounds.iter().enumerate() {
+            let client =
+                Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
+            let done = &done;
+            scope.spawn(move || {
+                while !done.load(Ordering::Relaxed) {
+                    let from = worker + 7 * rounds.load(Ordering::Relaxed) as usize;
+                    let (from, to) = (account(from % 10), account((from + 1 + worker % 9) % 10));
+                    let total: Result<i64> = match worker {
+                        0..16 => client.transact(
+                            |tx| {
+                                add(tx, from.clone(), -5)
+                                    .and_then(|()| add(tx, to.clone(), 5))
+                                    .map(|()| 0)
+                            },
+                            long(),
+                        ),
+                        16 => client.transact(by_key, long()),
+                        17 => client.transact(by_scan, long()),
+                        // A writer of all ten keys.
+                        18 => client.transact(
+                            |tx| {
+                                (0..10)
+                                    .try_for_each(|n| add(tx, account(n), 2 * n as i64 - 9))
+                                    .map(|()| 0)
+                            },
+                            long(),
+                        ),
+                        // Plain operations are not starved either.
+                        19 => client.increment(from, 0, long()).wait().map(|_| 0),
+                        _ => (client.get_many((0..10).map(account).collect(), long()).wait())
+                            .and_then(|all| all.into_iter().try_for_each(|one| one.map(drop)))
+                            .and_then(|()| {
+                                client.count("account/".into(), long()).wait().map(|_| 0)
+                            }),
+                    };
+                    assert_eq!(total.unwrap(), 0, "worker {worker}");
+                    // A plain write overtakes reservations after 0.5 s, which on a slow machine could starve the others.
+                    if rounds.fetch_add(1, Ordering::Relaxed) >= 5 && worker == 19 {
+                        break;
+                    }
+                }
+            });
+        }
+        eventually("all make progress", || rounds.iter().all(|it| it.load(Ordering::Relaxed) >= 5));
+    });
+    println!("rounds of each worker: {rounds:?}");
+    assert_eq!(cluster.client(0).transact(by_key, long()).unwrap(), 0);
+    no_locks_remain(&cluster);
+    cluster.close();
+}
+
+#[test]
+fn a_reader_makes_progress_among_plain_writers() {
+    let node = lone(8, None);
+    let (client, done) = (node.client().unwrap(), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let _end = End(&done);
+        for n in 0..10 {
+            let (client, done) = (&client, &done);
+            scope.spawn(move || {
+                while !done.load(Ordering::Relaxed) {
+                    client.increment(account(n), 1, long()).wait().unwrap();
+                }
+            });
+        }
+        let read = |tx: &Transaction| {
+            (0..10).map(|n| tx.get(account(n)).wait().map(number)).collect::<Result<Vec<_>>>()
+        };
+        eventually("all keys grow", || {
+            client.transact(read, long()).unwrap().iter().all(|count| *count > 50)
+        });
+    });
+    node.close().unwrap();
+}
+
+#[test]
+fn a_commit_is_visible_at_once_and_a_conflict_names_its_check() {
+    let cluster = Cluster::start(3, 8, false);
+    let client = cluster.client(0);
+    let mut writes: Vec<Change> = (0..20).map(|n| set(account(n), "1")).collect();
+    writes.extend([Change::Delete { key: account(19) }, Change::Delete { key: account(19) }]);
+    let results = client.commit(vec![Check::prefix("account/")], writes, long()).wait().unwrap();
+    let deleted = [true, false].map(|existed| Changed::Deleted { existed });
+    assert_eq!(results[20..], deleted);
+    let mut checks = Vec::new();
+    for (n, result) in results[..19].iter().enumerate() {
+        let revision =
+            cluster.client(n % 3).get(account(n), long()).wait().unwrap().unwrap().revision;
+        assert_eq!(*result, Changed::Put { revision });
+        checks.push(Check::revision(account(n), revision));
+    }
+    checks.push(Check::prefix("account/"));
+    let commit = |checks| client.commit(checks, vec![set("x", ""), set("y", "")], long()).wait();
+    for n in 0..19 {
+        let mut wrong = checks.clone();
+        wrong[n] = Check::absent(account(n));
+        let error = commit(wrong).unwrap_err();
+        assert_eq!((error.kind(), error.failed_check()), (Kind::Conflict, Some(n)));
+        assert_eq!(Changed::Put { revision: error.revision().unwrap() }, results[n]);
+        assert!(error.to_string().contains(&format!("key=`account/{n}`")), "{error}");
+        let mut unnamed = checks.clone();
+        unnamed.remove(n);
+        let error = commit(unnamed).unwrap_err();
+        assert_eq!((error.failed_check(), error.revision()), (Some(18), None));
+    }
+    assert_eq!((get(&client, "x").unwrap(), get(&client, "y").unwrap()), (None, None));
+    commit(checks).unwrap();
+    no_locks_remain(&cluster);
+    cluster.close();
+}
+
+#[test]
+fn transactions_at_the_limits_commit_and_larger_ones_apply_nothing() {
+    let cluster = Cluster::start(3, 8, true);
+    let client = cluster.client(0);
+    let fill = |count| {
+        client.transact(
+            |tx| {
+                // Ignoring a refused write must not commit the others.
+                (0..count).for_each(|n| drop(tx.put(account(n), "1".into())));
+                Ok::<_, Error>(())
+            },
+            long(),
+        )
+    };
+    let count = || client.count("account/".into(), long()).wait().unwrap();
+    let scan = || client.transact(|tx| tx.scan(prefix("account/")).wait(), long());
+    assert_eq!(fill(limits::BATCH_OPERATIONS + 1).unwrap_err().kind(), Kind::TooLarge);
+    assert_eq!(count(), 0);
+    fill(limits::BATCH_OPERATIONS).unwrap();
+    assert_eq!((count(), scan().unwrap().len()), (10_000, 10_000));
+    put(&client, "account/more", "").unwrap();
+    assert_eq!(scan().unwrap_err().kind(), Kind::TooLarge);
+    let ranges = vec![Check::prefix(vec![b'r'; limits::KEY_BYTES]); 20];
+    assert_eq!(client.commit(ranges, vec![], long()).wait().unwrap_err().kind(), Kind::TooLarge);
+    let large =
+        |count| (0..count).map(|n| set(format!("large/{n}"), vec![1; (4 << 20) - 100])).collect();
+    assert_eq!(client.commit(vec![], large(5), long()).wait().unwrap_err().kind(), Kind::TooLarge);
+    client.commit(vec![], large(4), long()).wait().unwrap();
+    assert_eq!(client.delete_prefix("account/".into(), false, long()).wait().unwrap(), 10_001);
+    assert_eq!(client.count(Bytes::new(), long()).wait().unwrap(), 4);
+    cluster.close();
+}
+
+fn lone(partitions: u16, feature_level: Option<u8>) -> Node {
+    let mut options = NodeOptions::default();
+    options.config.founding.partitions = Some(partitions);
+    options.feature_level = feature_level;
+    Node::start_with(options).wait().unwrap()
+}
+
+#[test]
+fn count_and_delete_prefix_cover_many_pages() {
+    let node = lone(1, None);
+    let client = node.client().unwrap();
+    for first in [0, 9000, 18_000] {
+        let pairs = (first..first + 9000).map(|n| (account(n), Bytes::new())).collect();
+        client.put_many(pairs, long()).wait().unwrap();
+    }
+    put(&client, "account0", "").unwrap();
+    assert_eq!(client.count("account/".into(), long()).wait().unwrap(), 27_000);
+    assert_eq!(client.delete_prefix("account/".into(), false, long()).wait().unwrap(), 27_000);
+    assert_eq!(client.delete_prefix(Bytes::new(), true, long()).wait().unwrap(), 1);
+    node.close().unwrap();
+}
+
+#[test]
+fn transactions_work_as_soon_as_the_upgrade_is_finalized() {
+    let node = lone(8, Some(2));
+    let client = node.client().unwrap();
+    let commit =
+        || client.commit(vec![], (0..9).map(|n| set(account(n), "")).collect(), long()).wait();
+    let error = commit().unwrap_err();
+    assert!(error.kind() == Kind::Unsupported && error.to_string().contains("finalize"), "{error}");
+    assert_eq!(client.count(Bytes::new(), long()).wait().unwrap(), 0);
+    client.finalize_upgrade(long()).wait().unwrap();
+    assert_eq!(commit().unwrap().len(), 9);
+    node.close().unwrap();
+}
+
+#[test]
+fn a_transaction_that_runs_out_of_time_says_that_nothing_was_applied() {
+    let node = lone(8, None);
+    let client = node.client().unwrap();
+    let short = CallOptions { timeout: Some(Duration::from_millis(500)), ..CallOptions::default() };
+    let conflicting = |tx: &Transaction| {
+        add(tx, "a".into(), 1)?;
+        tx.put("b".into(), "1".into())?;
+        put(&client, "a", "0").map(drop)
+    };
+    let error = client.transact(conflicting, short).unwrap_err();
+    assert!(!error.kind().maybe_applied(), "{error}");
+    let none = CallOptions { timeout: Some(Duration::ZERO), ..CallOptions::default() };
+    let error = client.transact(|tx| tx.put("b".into(), "1".into()), none).unwrap_err();
+    assert_eq!((error.kind(), get(&client, "b").unwrap()), (Kind::Unavailable, None));
+    node.close().unwrap();
+}
+
+#[test]
+fn a_limited_scan_conflicts_only_with_changes_to_what_it_covered() {
+    let node = lone(8, None);
+    let client = node.client().unwrap();
+    for (reverse, added, attempts) in
+        [(false, "k1", 2), (false, "k5", 1), (true, "k9", 2), (true, "k5", 1)]
+    {
+        client.delete_prefix("k".into(), false, long()).wait().unwrap();
+        client.commit(vec![], vec![set("k2", ""), set("k8", "")], long()).wait().unwrap();
+        let mut runs = 0;
+        let first = |tx: &Transaction| {
+            tx.scan(ScanOptions { limit: Some(1), reverse, ..prefix("k") }).wait()?;
+            runs += 1;
+            if runs == 1 { put(&client, added, "").map(drop) } else { Ok(()) }
+        };
+        client.transact(first, long()).unwrap();
+        assert_eq!(runs, attempts, "reverse={reverse} added={added}");
+    }
+    node.close().unwrap();
+}
+
+#[test]
+fn a_transaction_reads_like_a_map() {
+    let node = lone(4, None);
+    let client = node.client().unwrap();
+    let model = std::cell::RefCell::new(BTreeMap::<Bytes, Bytes>::new());
+    let key = || "[a-d]{1,2}".prop_map(Bytes::from);
+    let steps = prop::collection::vec((0..5, key(), key(), 0..6_u64, any::<bool>()), 1..20);
+    let config = Config { cases: 100, failure_persistence: None, ..Config::default() };
+    let rng = TestRng::deterministic_rng(config.rng_algorithm);
+    let run = TestRunner::new_with_rng(config, rng).run(&steps, |steps| {
+        let (tx, mut model) = (client.begin_transaction(long())?, model.borrow_mut());
+        for (kind, key, other, limit, reverse) in steps {
+            match kind {
+                0 | 1 => tx
+                    .put(key.clone(), other.clone())
+                    .map(|()| model.insert(key, other))
+                    .map(drop)?,
+                2 => tx.delete(key.clone()).map(|()| model.remove(&key)).map(drop)?,
+                3 => assert_eq!(tx.get(key.clone()).wait()?.as_ref(), model.get(&key)),
+                _ => {
+                    let inside =
+                        model.clone().into_iter().filter(|(it, _)| *it >= key && *it < other);
+                    let mut expected: Vec<_> =
+                        if reverse { inside.rev().collect() } else { inside.collect() };
+                    let limit = Some(limit).filter(|limit| *limit < 5);
+                    expected.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
+                    let (start, end) = (Some(key), Some(other));
+                    let options =
+                        ScanOptions { start, end, limit, reverse, ..ScanOptions::default() };
+                    assert_eq!(tx.scan(options).wait()?, expected);
+                }
+            }
+        }
+        assert!(tx.commit().wait()?.is_none(), "a lone transaction has conflicted");
+        assert_eq!(tx.get("a".into()).wait().unwrap_err().kind(), Kind::Closed);
+        Ok(())
+    });
+    run.unwrap();
+    node.close().unwrap();
+}
