@@ -12,7 +12,7 @@ use kvcore::types::{GroupId, NodeId, PartitionId};
 
 use crate::clients::Seen;
 use crate::machine::HostId;
-use crate::nodes::{PARTITIONS, address, data_dir};
+use crate::nodes::{PARTITIONS, PLAIN_PARTITION, address, data_dir};
 
 /// Judges the keys of each round and partition as a whole.
 ///
@@ -30,7 +30,7 @@ pub fn linearizable(seen: &[Seen]) -> Result<(), String> {
 }
 
 /// Judges the revisions that writes were given: each once, later ones larger, and in the end as many as there were
-/// writes. `last` is what each partition has come to.
+/// writes. `last` is what each partition has come to. Where transactions write too, it has no upper bound.
 ///
 /// # Errors
 /// What was applied twice, or not at all.
@@ -64,7 +64,8 @@ pub fn once(seen: &[Seen], last: &[u64]) -> Result<(), String> {
         };
         let open = |one: &&&Seen| one.operation.returned.is_none();
         let (sure, open) = (here.iter().filter(applied).count(), here.iter().filter(open).count());
-        if !(sure as u64..=(sure + open) as u64).contains(last) {
+        let most = if partition == PLAIN_PARTITION { (sure + open) as u64 } else { u64::MAX };
+        if !(sure as u64..=most).contains(last) {
             return Err(format!(
                 "partition {partition} counts {last} changes: {sure} were acknowledged, {open} left open"
             ));
@@ -207,12 +208,16 @@ mod tests {
         let invoked = Duration::from_secs(second);
         let returned = revision.map(|_| invoked + Duration::from_secs(1));
         let operation = Operation { call: Call::Put(0, second), invoked, returned };
-        Seen { round: 0, partition: 0, operation, revision }
+        Seen { round: 0, partition: PLAIN_PARTITION, operation, revision }
     }
 
     #[test]
     fn a_write_that_was_applied_twice_or_never_is_found() {
         let seen = [put(1, Some(1)), put(3, None), put(5, Some(3))];
+        let with_transactions = seen.map(|one| Seen { partition: 0, ..one });
+        assert_eq!(once(&with_transactions, &[9]), Ok(()));
+        assert!(once(&with_transactions, &[1]).is_err());
+        let once = |seen: &[Seen], last: &[u64; 1]| once(seen, &[last[0]; PARTITIONS as usize]);
         assert_eq!(once(&seen, &[3]), Ok(()));
         assert_eq!(once(&seen, &[2]), Ok(()), "nobody knows of the second one");
         assert!(once(&seen, &[1]).unwrap_err().contains("counts 1 changes: 2 were"));

@@ -11,12 +11,11 @@ use kvcore::api::{
     Bytes, CallOptions, Client, ClientOptions, Consistency, Kind, Prefer, Result, Revision,
     ScanOptions,
 };
-use kvcore::types::Token;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::machine;
-use crate::nodes::PARTITIONS;
+use crate::nodes::{PARTITIONS, partition};
 
 /// How long one call may take: a write that takes longer may be done at any time.
 const CALL: Duration = Duration::from_secs(2);
@@ -45,7 +44,7 @@ pub fn keys(round: u64) -> Vec<Vec<Bytes>> {
     let mut found = vec![Vec::new(); PARTITIONS.into()];
     for number in 0.. {
         let key = Bytes::from(format!("round {round} {number}"));
-        let keys = &mut found[usize::from(Token::of(&key).partition(PARTITIONS).0)];
+        let keys = &mut found[partition(&key)];
         if keys.len() < KEYS {
             keys.push(key);
         }
@@ -95,9 +94,14 @@ impl Callers {
         Callers { over, threads }
     }
 
+    /// Tells them to stop after their current call. Does not wait.
+    pub fn stop(&self) {
+        self.over.store(true, Ordering::Relaxed);
+    }
+
     /// Ends them; what all have seen.
     pub fn end(self) -> Vec<Seen> {
-        self.over.store(true, Ordering::Relaxed);
+        self.stop();
         self.threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     }
 }
@@ -111,6 +115,16 @@ pub fn connect(endpoints: &str) -> Client {
         }
         thread::sleep(PAUSE);
     }
+}
+
+/// Sleeps through the idle period at the start of every third round. Returns the round.
+pub fn rest() -> u64 {
+    let now = machine::elapsed();
+    let round = now.as_secs() / ROUND.as_secs();
+    if round % 3 == 2 {
+        thread::sleep((ROUND * round as u32 + REST).saturating_sub(now));
+    }
+    round
 }
 
 struct Caller {
@@ -129,11 +143,7 @@ struct Caller {
 impl Caller {
     fn turn(&mut self) {
         thread::sleep(PAUSE.mul_f64(self.random.random()));
-        let now = machine::elapsed();
-        let round = now.as_secs() / ROUND.as_secs();
-        if round % 3 == 2 {
-            thread::sleep((ROUND * round as u32 + REST).saturating_sub(now));
-        }
+        let round = rest();
         if round != self.round {
             (self.round, self.keys) = (round, keys(round));
             self.seen.clear();

@@ -13,6 +13,7 @@ use rand::{RngExt, SeedableRng};
 use crate::machine::{self, Faults, HostId, Link};
 use crate::nodes::{PARTITIONS, Seat};
 use crate::scenario::whole;
+use crate::transactions::{BURST, until_burst};
 
 /// The shortest time between two troubles.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -128,6 +129,11 @@ impl Trouble {
         let mut calm = self.calm.clone();
         while machine::elapsed() < end {
             thread::sleep(self.draw(&calm));
+            // Commits are short, so a fault at a random time would rarely interrupt one. A fault that is meant to
+            // interrupt a change of the cluster is not delayed.
+            if calm == self.calm && self.random.random_bool(0.7) {
+                thread::sleep(until_burst() + self.draw(&(Duration::ZERO..BURST)));
+            }
             calm = self.calm.clone();
             self.cure(seats, machine::elapsed());
             self.start_ended(seats);

@@ -15,6 +15,7 @@ mod nodes;
 mod partial;
 mod runs;
 mod scenario;
+mod transactions;
 
 use std::backtrace::Backtrace;
 use std::io::Stderr;

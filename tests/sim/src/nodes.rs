@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kvcore::api::{Error, Founding, Kind, Node, NodeConfig, NodeOptions, StorageConfig, Timers};
+use kvcore::types::Token;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -12,6 +13,9 @@ use crate::machine::{self, HostId};
 
 /// Partitions of the cluster.
 pub const PARTITIONS: u16 = 4;
+/// The last partition, to which no transaction writes. An aborted transaction uses up revisions, so only here does the
+/// revision equal the number of changes.
+pub const PLAIN_PARTITION: usize = PARTITIONS as usize - 1;
 const PORT: u16 = 7400;
 const MIB: u64 = 1 << 20;
 
@@ -40,6 +44,11 @@ pub struct Seat {
 /// Where the node of a host is dialled.
 pub fn address(host: HostId) -> String {
     format!("10.0.0.{}:{PORT}", host + 1)
+}
+
+/// The partition of a key.
+pub fn partition(key: &[u8]) -> usize {
+    Token::of(key).partition(PARTITIONS).0.into()
 }
 
 /// Where the node of a host keeps its data.

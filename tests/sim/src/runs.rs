@@ -94,6 +94,7 @@ struct Sum {
     compared: usize,
     identified: usize,
     faults: BTreeMap<String, u64>,
+    transactions: BTreeMap<String, u64>,
     failed: BTreeSet<u64>,
     /// The hashes of all stories.
     traces: BTreeMap<u64, String>,
@@ -111,6 +112,9 @@ impl Sum {
                 self.traces.insert(seed, told.trace);
                 for (kind, count) in told.faults {
                     *self.faults.entry(kind).or_default() += count;
+                }
+                for (outcome, count) in told.transactions {
+                    *self.transactions.entry(outcome).or_default() += count;
                 }
                 told.violation
             }
@@ -181,8 +185,10 @@ impl std::fmt::Display for Sum {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let hours = self.simulated.as_secs_f64() / 3600.0;
         writeln!(f, "{} seeds, {hours:.1} simulated hours", self.seeds)?;
-        let faults = self.faults.iter().map(|(kind, count)| format!("{kind} {count}"));
-        writeln!(f, "faults: {}", faults.collect::<Vec<_>>().join(", "))?;
+        for (title, counts) in [("faults", &self.faults), ("transactions", &self.transactions)] {
+            let counts = counts.iter().map(|(kind, count)| format!("{kind} {count}"));
+            writeln!(f, "{title}: {}", counts.collect::<Vec<_>>().join(", "))?;
+        }
         writeln!(
             f,
             "{} operations checked, {} replicas compared, {} identities",

@@ -13,6 +13,7 @@ use crate::clients::{Callers, Seen, connect, keys, number};
 use crate::faults::Trouble;
 use crate::machine::{self, HostId};
 use crate::nodes::{PARTITIONS, Seat, address};
+use crate::transactions::{self, Transactions};
 use crate::{checks, partial};
 
 /// For how long there is trouble.
@@ -36,6 +37,8 @@ pub struct Told {
     /// Replicas that the map says should be where they are.
     pub identified: usize,
     pub faults: BTreeMap<String, u64>,
+    /// The operations of the transaction workloads, by outcome.
+    pub transactions: BTreeMap<String, u64>,
     /// What was wrong.
     pub violation: Option<String>,
 }
@@ -67,28 +70,39 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     wait(RECOVERY, || whole(&seats, &client))?;
 
     let callers = Callers::start(CALLERS, &endpoints, seed);
+    let mut transactions = Transactions::new(&endpoints, seed);
+    transactions.start();
     let mut trouble = Trouble::new(seed, client.clone());
     match options.quiet {
         true => thread::sleep(TROUBLE),
         false => trouble.make(&mut seats, TROUBLE),
     }
     trouble.end(&mut seats);
+    transactions.stop();
     told.faults.clone_from(&trouble.counts);
     let recovered = wait(RECOVERY, || {
         trouble.end(&mut seats);
         whole(&seats, &client)
     });
     let recovered = recovered.and_then(|()| {
+        transactions.check_locks(&seats, &client)?;
         if options.quiet {
-            return Ok(());
+            return transactions.progressed();
         }
+        transactions.start();
         partial::check(seed, &seats, partial::LIMIT * if options.mixed_timeouts { 3 } else { 1 })?;
         // A leave that was requested earlier may complete only now.
         wait(RECOVERY, || {
             trouble.end(&mut seats);
             whole(&seats, &client)
-        })
+        })?;
+        wait(transactions::LIMIT, || transactions.progressed())
     });
+    transactions.stop();
+    callers.stop();
+    let recovered = recovered.and_then(|()| transactions.check_locks(&seats, &client));
+    transactions.join();
+    told.transactions = transactions.counts();
     let mut seen = callers.end();
     told.operations = seen.len();
     trouble.complaint.map_or(Ok(()), Err)?;
@@ -96,6 +110,7 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     checks::linearizable(&seen)?;
     recovered?;
 
+    transactions.check(&client)?;
     let last = look_again(&client, &mut seen)?;
     checks::linearizable(&seen)?;
     checks::once(&seen, &last)?;
@@ -111,7 +126,10 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
 }
 
 /// Waits until something is so.
-fn wait(patience: Duration, mut look: impl FnMut() -> Result<(), String>) -> Result<(), String> {
+pub fn wait(
+    patience: Duration,
+    mut look: impl FnMut() -> Result<(), String>,
+) -> Result<(), String> {
     let end = machine::elapsed() + patience;
     loop {
         match look() {

@@ -1,0 +1,86 @@
+//! Checks that transactions leave no locks behind.
+
+use std::time::Duration;
+
+use kvcore::api::{CallOptions, Client, Error, Kind};
+
+use super::caller::bytes;
+use super::history::Key;
+use crate::machine;
+use crate::nodes::Seat;
+use crate::scenario::wait;
+
+const GAUGE: &str = "distkv_transactions_prepared";
+
+/// Waits until no node has a prepared transaction.
+pub fn released(seats: &[Seat], deadline: Duration) -> Result<(), String> {
+    wait(deadline.saturating_sub(machine::elapsed()), || {
+        for (host, node) in seats.iter().filter_map(|seat| Some((seat.host(), seat.node()?))) {
+            let metrics = node.metrics().wait().map_err(|error| error.to_string());
+            let released = metrics.and_then(|metrics| none_prepared(&metrics));
+            released.map_err(|why| format!("host {host}: {why}"))?;
+        }
+        Ok(())
+    })
+}
+
+fn none_prepared(metrics: &str) -> Result<(), String> {
+    match metrics.lines().find_map(|line| line.strip_prefix(GAUGE)?.strip_prefix(' ')) {
+        Some("0") => Ok(()),
+        Some(count) => Err(format!("locks remain: {GAUGE} is {count}")),
+        None => Err(format!("{GAUGE} is missing")),
+    }
+}
+
+/// Writes each key's current value again, or deletes it if it is absent.
+pub fn writable(client: &Client, mut keys: Vec<Key>, deadline: Duration) -> Result<(), String> {
+    let options = |if_revision| CallOptions {
+        timeout: Some(deadline.saturating_sub(machine::elapsed())),
+        if_revision,
+        ..CallOptions::default()
+    };
+    let failed =
+        |key: &str, error: Error| format!("`{key}` is not writable after healing: {error}");
+    while !keys.is_empty() {
+        if machine::elapsed() > deadline {
+            return Err(format!("{keys:?} are not writable after healing"));
+        }
+        let entries = client.get_many(keys.iter().map(bytes).collect(), options(None)).wait();
+        let entries = entries.map_err(|error| format!("a read after healing: {error}"))?;
+        let (mut puts, mut deletes) = (Vec::new(), Vec::new());
+        for (key, entry) in std::mem::take(&mut keys).into_iter().zip(entries) {
+            match entry.map_err(|error| failed(&key, error))? {
+                Some(entry) => {
+                    let put = client.put(bytes(&key), entry.value, options(Some(entry.revision)));
+                    puts.push((put, key));
+                }
+                None => deletes.push((client.delete(bytes(&key), options(Some(0))), key)),
+            }
+        }
+        let puts = puts.into_iter().map(|(put, key)| (put.wait().map(drop), key));
+        let deletes = deletes.into_iter().map(|(delete, key)| (delete.wait().map(drop), key));
+        for (written, key) in puts.chain(deletes) {
+            match written {
+                Ok(()) => {}
+                // A write with an unknown outcome arrived late.
+                Err(error) if error.kind() == Kind::Conflict => keys.push(key),
+                Err(error) => return Err(failed(&key, error)),
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history::assert_rejected;
+    use super::*;
+
+    #[test]
+    fn the_gauge_must_be_present_and_zero() {
+        let metrics = |sample: &str| format!("# TYPE {GAUGE} gauge\n{sample}\nother 0\n");
+        assert_eq!(none_prepared(&metrics(&format!("{GAUGE} 0"))), Ok(()));
+        assert_rejected(none_prepared(&metrics(&format!("{GAUGE} 2"))), "locks remain");
+        assert_rejected(none_prepared(&metrics("")), "is missing");
+    }
+}
