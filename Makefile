@@ -221,6 +221,9 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant HalfChange
 	$(SIM) --seeds 200 --plant Heap
 	$(SIM) --seeds 200 --plant BlindCommands
+	$(SIM) --seeds 200 --plant NoReadLock
+	$(SIM) --seeds 200 --plant LostDecision
+	$(SIM) --seeds 200 --plant IgnoredLock
 	$(SIM) --seeds 200 --plant WrongIdentity --quiet
 
 PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
