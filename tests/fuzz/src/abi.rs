@@ -25,6 +25,9 @@ use crate::Input;
 use crate::arguments::{Keys, address, change, count_call, slice, text};
 use crate::settings::set;
 
+#[path = "abi_transactions.rs"]
+mod transactions;
+
 /// The handles that the calls of one input have made.
 #[derive(Default)]
 struct Handles {
@@ -131,7 +134,11 @@ fn keep<T>(handles: &mut Vec<*mut T>, made: *mut T, error: *mut distkv_error) {
 
 impl Handles {
     fn step(&mut self, input: &mut Input<'_>) {
-        match input.byte() % 16 {
+        let step = input.byte();
+        if step >= 224 {
+            return self.transact(input);
+        }
+        match step % 16 {
             0 => self.options.push(distkv_options_new()),
             1 => drop(code(set(pick(&self.options, input), input))),
             2 | 3 => self.change(input),
