@@ -12,6 +12,7 @@
 
 mod calls;
 mod latency;
+pub mod turns;
 mod verdict;
 mod writers;
 

@@ -1,6 +1,6 @@
 //! Drives distkv through its native client, thin or in-process.
 
-use kvcore::api::{CallOptions, Client, Error, ScanOptions};
+use kvcore::api::{CallOptions, Change, Check, Client, Error, Kind, ScanOptions};
 
 use crate::load::Driver;
 use crate::operation::Operation;
@@ -22,6 +22,17 @@ async fn answer(client: &Client, operation: Operation) -> Result<u64, Error> {
         }
         Operation::Swap(key, value, revision) => {
             client.put(key, value, CallOptions { if_revision: Some(revision), ..usual }).await
+        }
+        Operation::Commit(writes) => {
+            let checks = writes
+                .iter()
+                .filter_map(|(key, _, revision)| Some(Check::revision(key.clone(), (*revision)?)));
+            let checks = checks.collect();
+            let writes = writes.into_iter().map(|(key, value, _)| Change::Put { key, value });
+            match client.commit(checks, writes.collect(), usual).await {
+                Err(error) if error.kind() == Kind::Conflict => Ok(0),
+                results => Ok(results?.len() as u64),
+            }
         }
         Operation::Get(key, consistency) => {
             let entry = client.get(key, CallOptions { consistency, ..usual }).await?;

@@ -151,6 +151,17 @@ impl Driver for Etcd {
                 let swap = Txn { compare: vec![compare], success: vec![Put { key, value }.into()] };
                 txn(channel, swap).await
             }
+            Operation::Commit(writes) => {
+                let compare = writes.iter().filter_map(|(key, _, revision)| {
+                    Some(Compare::revision(key.clone(), (*revision)?))
+                });
+                let compare = compare.collect();
+                let success = writes.into_iter().map(|(key, value, _)| Put { key, value }.into());
+                match txn(channel, Txn { compare, success: success.collect() }).await {
+                    Err(status) if status.code() == Code::Aborted => Ok(0),
+                    revision => revision,
+                }
+            }
             Operation::Get(key, consistency) => {
                 let range = Range {
                     key,

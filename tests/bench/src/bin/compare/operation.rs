@@ -30,6 +30,8 @@ pub enum Operation {
     PutMany(Vec<(Bytes, Bytes)>),
     /// Sets the value of a key that has this revision; 0: that is absent.
     Swap(Bytes, Bytes, u64),
+    /// Atomically sets keys, each only if it has the given revision. Returns 0 after a conflict.
+    Commit(Vec<(Bytes, Bytes, Option<u64>)>),
     /// Reads a key.
     Get(Bytes, Consistency),
     /// Reads all keys from the first on, up to the second and without it.
@@ -78,6 +80,12 @@ impl Data {
 
     pub fn any_key(&self, chance: &mut SmallRng) -> Bytes {
         self.key(chance.random_range(0..self.keys))
+    }
+
+    /// Two different keys, each uniformly at random.
+    pub fn two_keys(&self, chance: &mut SmallRng) -> [Bytes; 2] {
+        let first = chance.random_range(0..self.keys);
+        [first, (first + chance.random_range(1..self.keys)) % self.keys].map(|nth| self.key(nth))
     }
 
     /// A key that this process can answer for at once.

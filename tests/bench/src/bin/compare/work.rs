@@ -21,6 +21,10 @@ pub enum Work {
     Batches,
     /// Sets a key of the caller's own if nobody else has.
     Swaps,
+    /// Sets two random keys atomically.
+    Commits,
+    /// Reads two random keys, and sets both if neither has changed. Retries after a conflict.
+    Transfers,
     /// Reads keys at random.
     Gets(Consistency),
     /// Reads keys at random by the lease of a leader in this process.
@@ -113,6 +117,26 @@ impl Caller {
                 };
                 let swap = Operation::Swap(key, data.value(chance), revision);
                 self.revision = Some(call(swap).await?);
+            }
+            Work::Commits => {
+                let writes = data.two_keys(chance).map(|key| (key, data.value(chance), None));
+                there(call(Operation::Commit(writes.into())).await?)?;
+            }
+            Work::Transfers => {
+                let keys = data.two_keys(chance);
+                loop {
+                    let [first, second] = keys
+                        .clone()
+                        .map(|key| call(Operation::Get(key, Consistency::Linearizable)));
+                    let revisions: [u64; 2] =
+                        futures::future::try_join(first, second).await?.into();
+                    let writes = keys.iter().zip(revisions);
+                    let writes = writes
+                        .map(|(key, revision)| (key.clone(), data.value(chance), Some(revision)));
+                    if call(Operation::Commit(writes.collect())).await? != 0 {
+                        break;
+                    }
+                }
             }
             Work::Gets(consistency) => {
                 there(call(Operation::Get(data.any_key(chance), consistency)).await?)?;

@@ -59,6 +59,8 @@ pub const WORKLOADS: &[Workload] = &[
     load("stale-gets", Work::Gets(Consistency::Stale), BOTH),
     load("batches", Work::Batches, BOTH),
     load("swaps", Work::Swaps, BOTH),
+    load("commits", Work::Commits, BOTH),
+    load("transfers", Work::Transfers, BOTH),
     load("scans", Work::Scans, BOTH),
     load("ycsb-a", Work::Mix(Mix::A), BOTH),
     load("ycsb-b", Work::Mix(Mix::B), BOTH),
