@@ -40,7 +40,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-regression bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -358,6 +358,12 @@ profile: $(BINARY) ## profile put and get: latency per stage, and flame graphs i
 
 bench-security: $(BINARY) ## measure the cost of TLS, access control and metrics (5 minutes)
 	$(BENCH) security
+
+bench-transactions: $(BINARY) ## compare two-key transactions with etcd's (ETCD_BIN or PATH; 4 minutes)
+	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
+
+bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
+	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))
 
 bench-bindings: build ## measure each binding's call overhead relative to Rust: LANGUAGES="C Python"
 	$(BENCH) bindings -- $(LANGUAGES)
