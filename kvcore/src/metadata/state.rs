@@ -11,7 +11,7 @@ use super::replica::Metadata;
 use crate::placement::{Assignment, Replica, Table, Weighted};
 use crate::types::config::{ClusterConfig, Retune, Tuning};
 use crate::types::level::{self, FeatureLevel};
-use crate::types::{ClusterId, Epoch, Kind, NodeId, PartitionId, ReplicaId};
+use crate::types::{ClusterId, Epoch, Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
 /// One member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +97,20 @@ impl State {
     /// Whether the cluster has been founded.
     pub fn founded(&self) -> bool {
         self.cluster != ClusterId::default()
+    }
+
+    /// The number of partitions.
+    ///
+    /// # Errors
+    /// `Unavailable` until this node has applied the cluster's founding: `config` holds only defaults before that.
+    pub fn partitions(&self) -> Result<u16> {
+        match self.founded() {
+            true => Ok(self.config.partitions),
+            false => Err(Error::new(
+                Kind::Unavailable,
+                "the node has not loaded the cluster metadata yet; retry later",
+            )),
+        }
     }
 
     /// The members that are to hold replicas, as the ring sees them.

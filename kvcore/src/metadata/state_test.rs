@@ -457,3 +457,8 @@ fn a_map_of_the_format_before_moves_were_bound_is_read() {
     let newer = [&[4], &encoded[1..]].concat();
     assert_eq!(Change::decode(&newer).unwrap_err().kind(), Kind::Unsupported);
 }
+
+#[test]
+fn the_partition_count_is_unknown_before_the_founding() {
+    assert_eq!(State::default().partitions().unwrap_err().kind(), Kind::Unavailable);
+}

@@ -170,7 +170,7 @@ impl Handlers {
                     executed.map(reply::Body::Executed)
                 })
             }
-            request::Body::Route(_) => now(reply::Body::Routes(routes(&core))),
+            request::Body::Route(_) => now(reply::Body::Routes(routes(&core)?)),
             request::Body::Describe(asked) => Box::pin(async move {
                 admin::describe(&core, asked.ring).await.map(reply::Body::Described)
             }),
@@ -428,7 +428,7 @@ fn fits(core: &Core, request: &request::Body) -> bool {
     }
 }
 
-fn routes(core: &Core) -> message::Routes {
+fn routes(core: &Core) -> Result<message::Routes> {
     let state = core.state();
     let leaders = state.table.iter().map(|(partition, assignment)| {
         let known = match core.host.replica(partition) {
@@ -437,14 +437,14 @@ fn routes(core: &Core) -> message::Routes {
         };
         known.map_or(0, |node| node.0)
     });
-    message::Routes {
+    Ok(message::Routes {
         epoch: state.epoch().0,
-        partitions: u32::from(state.config.partitions),
+        partitions: u32::from(state.partitions()?),
         leaders: leaders.collect(),
         members: members(core),
         cluster: convert::cluster_bytes(Some(core.cluster)),
         holders: state.table.iter().map(|(_, assignment)| holders(assignment)).collect(),
-    }
+    })
 }
 
 fn holders(assignment: &Assignment) -> message::Holders {

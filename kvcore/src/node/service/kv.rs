@@ -172,7 +172,7 @@ pub(crate) async fn run(
     timeout: Duration,
 ) -> Result<message::Executed> {
     let begun = Instant::now();
-    let partition = partition_of(&core.config.limits, core.state().config.partitions, &execute)?;
+    let partition = partition_of(&core.config.limits, core.state().partitions()?, &execute)?;
     let freshness = freshness(&execute)?;
     let anywhere = freshness.is_some_and(Freshness::anywhere);
     let replica = core.host.replica(partition);

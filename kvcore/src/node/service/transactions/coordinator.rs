@@ -65,7 +65,7 @@ pub(super) async fn commit(
     let Mutation::Commit { part, priority, .. } = &mut command.mutation else {
         return Err(Error::internal("the command is not a commit"));
     };
-    let (begun, partitions) = (Instant::now(), core.state().config.partitions);
+    let (begun, partitions) = (Instant::now(), core.state().partitions()?);
     let copies = part.range_weight() * usize::from(partitions);
     limits::check_transaction_range_bytes(copies)?;
     room.grow(copies)?;

@@ -65,7 +65,7 @@ pub(super) async fn serve(
     drop(request.mutation);
     let (admitted, received, applied) = match &mut mutation {
         Mutation::Prepare { part, .. } => {
-            let (partitions, here) = (core.state().config.partitions, replica.partition());
+            let (partitions, here) = (core.state().partitions()?, replica.partition());
             core.config.limits.check_transaction(part)?;
             kv::named(partitions, here.0.into(), kv::keys(part))?;
             (admit_part(core, part)?, "prepare_received", "prepare_applied")
