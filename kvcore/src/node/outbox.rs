@@ -5,15 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::types::PartitionId;
 use crate::types::transaction::Step;
 
 /// Steps queued per partition.
 const QUEUE: usize = 16 * 1024;
+/// The longest that a stopping node waits for its steps.
+const DRAIN: Duration = Duration::from_millis(500);
 /// Steps per command.
 pub(super) const BATCH: usize = 1024;
 
@@ -21,6 +25,8 @@ pub(super) const BATCH: usize = 1024;
 #[derive(Default)]
 pub(super) struct Outbox {
     queues: Mutex<BTreeMap<PartitionId, Queue>>,
+    /// The partitions with a batch in flight. Locked after `queues`.
+    sending: Mutex<BTreeSet<PartitionId>>,
     /// Notified when a queue becomes due.
     pub(super) due: Notify,
     /// Attempts coordinated here that met a lock or a reservation.
@@ -54,16 +60,32 @@ impl Outbox {
         self.queues.lock().values_mut().for_each(|queue| queue.due = true);
     }
 
-    /// Takes one batch from each due queue, except those of `busy` partitions.
-    pub(super) fn take(&self, busy: &BTreeSet<PartitionId>) -> Vec<(PartitionId, Vec<Step>)> {
+    /// Takes one batch from each due queue, unless its previous one is not [`sent`](Outbox::sent) yet.
+    pub(super) fn take(&self) -> Vec<(PartitionId, Vec<Step>)> {
         let mut batches = Vec::new();
         self.queues.lock().retain(|partition, queue| {
-            if queue.due && !busy.contains(partition) {
+            if queue.due && self.sending.lock().insert(*partition) {
                 let steps = std::iter::from_fn(|| queue.steps.pop_first()).take(BATCH);
                 batches.push((*partition, steps.collect()));
             }
             !queue.steps.is_empty()
         });
         batches
+    }
+
+    pub(super) fn sent(&self, to: PartitionId) {
+        self.sending.lock().remove(&to);
+    }
+
+    /// Waits briefly until no step is due or in flight, so that a node that stops leaves no locks to the sweep.
+    pub(super) async fn drain(&self) {
+        let idle = || {
+            let queues = self.queues.lock();
+            queues.values().all(|queue| !queue.due) && self.sending.lock().is_empty()
+        };
+        let deadline = Instant::now() + DRAIN;
+        while !idle() && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
     }
 }

@@ -311,3 +311,23 @@ fn a_transaction_reads_like_a_map() {
     run.unwrap();
     node.close().unwrap();
 }
+
+#[test]
+fn closing_a_store_completes_its_transactions() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut options = NodeOptions::default();
+    options.config.data_dir = Some(directory.path().into());
+    // Closing waits only briefly, which a busy machine may exceed.
+    eventually("a closed store holds all keys of its last commit", || {
+        let node = Node::start_with(options.clone()).wait().unwrap();
+        let client = node.client().unwrap();
+        client.delete_prefix(Bytes::new(), true, long()).wait().unwrap();
+        client
+            .commit(vec![], (0..40).map(|n| set(account(n), "")).collect(), long())
+            .wait()
+            .unwrap();
+        node.close().unwrap();
+        let stored = kvcore::api::inspect(directory.path(), true);
+        stored.unwrap().replicas.iter().map(|replica| replica.keys).sum::<u64>() == 40
+    });
+}

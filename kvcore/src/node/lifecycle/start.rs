@@ -189,6 +189,7 @@ impl Node {
         // First of all, so that nobody gives back what is handed over.
         core.stopping.store(true, Ordering::Release);
         handlers.0.set_ready(false);
+        core.outbox.drain().await;
         tasks.shutdown().await;
         executor::hand_over_all(&core).await;
         handlers.0.close();

@@ -3,7 +3,6 @@
 //! A participant never gives up its locks by itself. It asks the home partition, which aborts the attempt unless it has
 //! committed or its coordinator is still running.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,18 +23,17 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped. One batch per partition is in flight at a time.
 pub(crate) async fn run(core: Arc<Core>) {
-    let (mut sending, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut sending = FuturesUnordered::new();
     let mut sweeps = tokio::time::interval(SWEEP);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             biased;
             _ = sweeps.tick() => sweep(&core),
-            Some(partition) = sending.next() => drop(busy.remove(&partition)),
+            Some(partition) = sending.next() => core.outbox.sent(partition),
             () = core.outbox.due.notified() => {}
         }
-        for (partition, steps) in core.outbox.take(&busy) {
-            busy.insert(partition);
+        for (partition, steps) in core.outbox.take() {
             sending.push(send(&core, partition, steps));
         }
     }
