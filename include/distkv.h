@@ -1545,10 +1545,12 @@ distkv_checks *distkv_checks_new(void);
  *
  * @param key      1 byte to 16 KiB. Copied.
  * @param revision The expected revision; 0 for an absent key.
- * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; the list is unchanged on failure.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; after a failure, a commit with this list fails too.
  * distkv_client_commit validates the list as a whole. For one thread at a time.
  */
-distkv_error *distkv_checks_revision(distkv_checks *checks, distkv_slice key, uint64_t revision);
+distkv_error *distkv_checks_revision(distkv_checks *checks,
+                                     distkv_slice key,
+                                     uint64_t revision);
 
 /**
  * Adds a check that a key is absent. Since API version 4.

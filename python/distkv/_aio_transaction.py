@@ -95,12 +95,17 @@ class TransactionMethods:
         """Runs `function`, usually a coroutine function, in a transaction and returns its result; see
         `distkv.Client.transact`. Cancellation commits nothing, unless the commit was already sent."""
         attempt = self._client._begin(function, timeout)
+        task = asyncio.current_task()
+        cancellations = task.cancelling() if task else 0
         while True:
             try:
                 result = function(Transaction(attempt))
                 if inspect.isawaitable(result):
                     result = await result
             except Exception:
+                # Clean-up code may have replaced the CancelledError. A retry would ignore the cancellation.
+                if task and task.cancelling() > cancellations:
+                    raise
                 retry = await attempt._abort()
                 if retry is None:
                     raise

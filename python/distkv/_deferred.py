@@ -8,9 +8,9 @@ def reject_deferred(result: object) -> None:
 
     Inspecting the result instead of the function also covers lambdas, decorators and callable objects.
     """
-    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+    if inspect.isgenerator(result) or inspect.isasyncgen(result) or isinstance(result, map | filter):
         raise TypeError(
-            "the transaction function returned a generator, which would run after the commit; "
+            "the transaction function returned a generator or lazy iterator, which would run after the commit; "
             "nothing was committed: return a list instead"
         )
     if inspect.isawaitable(result):

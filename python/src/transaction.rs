@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use kvcore::api::{self, Op, Result, ScanOptions};
-use pyo3::exceptions::{PyException, PyTypeError};
+use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict};
@@ -45,6 +45,15 @@ impl Transaction {
     ) -> PyResult<Bound<'py, PyAny>> {
         let attempt = get(py, &self.handle)?;
         self.client.call(py, move |_| start(&attempt), show)
+    }
+
+    /// Converts an argument of a write. If that fails, the other writes must not commit either.
+    fn written(&self, name: &str, argument: &Bound<'_, PyAny>) -> PyResult<api::Bytes> {
+        let attempt = get(argument.py(), &self.handle)?;
+        convert::bytes(name, argument).inspect_err(|error| {
+            let message = format!("a write of the transaction was refused: {error}");
+            attempt.fail(api::Error::new(api::Kind::InvalidArgument, message));
+        })
     }
 
     /// Commits or aborts. The result is the next attempt, or None if there is none.
@@ -146,7 +155,7 @@ impl Transaction {
         value: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
         guard(py, || {
-            let (key, value) = (convert::bytes("key", key)?, convert::bytes("value", value)?);
+            let (key, value) = (self.written("key", key)?, self.written("value", value)?);
             raise(py, get(py, &self.handle)?.put(key, value))
         })
     }
@@ -154,7 +163,7 @@ impl Transaction {
     /// Deletes a key when the transaction commits. Does not block.
     fn delete(&self, py: Python<'_>, key: &Bound<'_, PyAny>) -> PyResult<()> {
         guard(py, || {
-            let key = convert::bytes("key", key)?;
+            let key = self.written("key", key)?;
             raise(py, get(py, &self.handle)?.delete(key))
         })
     }
@@ -304,6 +313,7 @@ fn run<'py>(
     attempt: &Bound<'py, Transaction>,
 ) -> PyResult<Outcome<'py>> {
     static REJECT_DEFERRED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    static INTERRUPTED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let py = function.py();
     match function.call1((attempt,)) {
         Ok(result) => {
@@ -313,15 +323,21 @@ fn run<'py>(
             let next = attempt.get()._commit(py)?;
             Ok(if next.is_none() { Outcome::Committed(result) } else { Outcome::Retry(next) })
         }
-        Err(failure) if failure.is_instance_of::<PyException>(py) => match attempt.get()._abort(py)
+        Err(failure)
+            if !INTERRUPTED
+                .import(py, "distkv._interrupted", "interrupted")?
+                .call1((failure.value(py),))?
+                .is_truthy()? =>
         {
-            Ok(next) if next.is_none() => Err(failure),
-            Ok(next) => Ok(Outcome::Retry(next)),
-            Err(error) => {
-                error.value(py).setattr("__context__", failure.into_value(py))?;
-                Err(error)
+            match attempt.get()._abort(py) {
+                Ok(next) if next.is_none() => Err(failure),
+                Ok(next) => Ok(Outcome::Retry(next)),
+                Err(error) => {
+                    error.value(py).setattr("__context__", failure.into_value(py))?;
+                    Err(error)
+                }
             }
-        },
+        }
         // KeyboardInterrupt and SystemExit must neither wait for the network nor cause a retry.
         Err(interrupt) => Err(interrupt),
     }

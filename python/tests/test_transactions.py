@@ -228,3 +228,49 @@ def test_the_number_of_writes_is_limited(db: distkv.Client, own: bytes) -> None:
 def test_bad_arguments(db: distkv.Client, call: Callable[[Any], object], error: type[Exception]) -> None:
     with pytest.raises(error):
         call(db)
+
+
+@pytest.mark.parametrize("value", [5, None, "\ud800"])
+def test_an_ignored_error_of_a_write_commits_nothing(kv: distkv.Client, own: bytes, value: Any) -> None:
+    def function(tx: distkv.Transaction) -> None:
+        tx.put(own, "half")
+        with pytest.raises((TypeError, ValueError)):
+            tx.put(own + b"other", value)
+
+    with pytest.raises(distkv.InvalidArgumentError, match="refused"):
+        kv.transact(function)
+    assert kv.get(own) is None
+
+
+def test_a_lazy_iterator_is_refused(kv: distkv.Client, own: bytes) -> None:
+    with pytest.raises(TypeError, match="lazy"):
+        kv.transact(lambda tx: map(tx.delete, [own]))
+
+
+def test_ctrl_c_replaced_by_another_error_is_not_retried(kv: distkv.Client, own: bytes) -> None:
+    def function(tx: distkv.Transaction) -> None:
+        if tx.get_many([own, own + b"other"])[own] is None:
+            kv.put(own, "changed")
+            try:
+                raise KeyboardInterrupt
+            finally:
+                raise RuntimeError("clean-up failed")
+
+    with pytest.raises(RuntimeError):
+        kv.transact(function)
+
+
+def test_cancellation_replaced_by_another_error_is_not_retried(kv: distkv.Client, own: bytes) -> None:
+    async def function(tx: aio.Transaction) -> None:
+        if (await tx.get_many([own, own + b"other"]))[own] is None:
+            kv.put(own, "changed")
+            task = asyncio.current_task()
+            assert task is not None
+            task.cancel()
+            try:
+                await asyncio.Event().wait()
+            finally:
+                raise RuntimeError("clean-up failed")
+
+    with pytest.raises(RuntimeError):
+        asyncio.run(aio.Client(kv).transact(function))

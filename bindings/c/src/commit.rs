@@ -18,19 +18,19 @@ use crate::{bytes, call_options, guard, handles};
 
 /// The conditions of distkv_client_commit, indexed from 0 in the order they were added. Owned by the caller, who
 /// frees it with distkv_checks_free; it depends on no other handle. Only one thread may modify it at a time.
-pub struct distkv_checks(Vec<Check>);
+pub struct distkv_checks(Result<Vec<Check>>);
 
 /// Creates an empty list of checks; never NULL. Free it with distkv_checks_free. Thread-safe. Since API version 4.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_checks_new() -> *mut distkv_checks {
-    guard::answer(ptr::null_mut(), || handles::give(distkv_checks(Vec::new())))
+    guard::answer(ptr::null_mut(), || handles::give(distkv_checks(Ok(Vec::new()))))
 }
 
 /// Adds a check that a key has a revision. Since API version 4.
 ///
 /// @param key      1 byte to 16 KiB. Copied.
 /// @param revision The expected revision; 0 for an absent key.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; the list is unchanged on failure.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; after a failure, a commit with this list fails too.
 /// distkv_client_commit validates the list as a whole. For one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_checks_revision(
@@ -85,7 +85,8 @@ pub extern "C" fn distkv_checks_prefix(
 fn add(checks: *mut distkv_checks, check: impl FnOnce() -> Result<Check>) -> *mut distkv_error {
     guard::call(|| {
         handles::change(checks, "checks", |checks| {
-            checks.0.push(check()?);
+            let check = check().inspect_err(|error| checks.0 = Err(error.again()))?;
+            checks.0.as_mut().map_err(|error| error.again())?.push(check);
             Ok(())
         })
     })
@@ -144,7 +145,9 @@ fn commit(
     options: *const distkv_options,
 ) -> Result<Op<Vec<Changed>>> {
     let client = distkv_client::get(client)?;
-    let checks = handles::look(checks, "checks", |checks| Ok(checks.0.clone()))?;
+    let checks = handles::look(checks, "checks", |checks| {
+        checks.0.as_ref().cloned().map_err(|error| error.again())
+    })?;
     let writes = handles::look(writes, "writes", |writes| Ok(writes.changes.clone()))?;
     Ok(client.commit(checks, writes, distkv_options::for_call(options)))
 }

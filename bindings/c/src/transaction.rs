@@ -3,7 +3,6 @@
 
 use std::ffi::c_void;
 use std::ptr;
-use std::sync::OnceLock;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
 use kvcore::api::{Bytes, Consistency, Entry, Error, Kind, Op, Pair, Result, Transaction};
@@ -25,14 +24,12 @@ pub struct distkv_transaction {
     attempt: Slot<Transaction>,
     /// Whether `distkv_transact` commits it, so that the caller must not.
     borrowed: bool,
-    /// The first failed write. The core does not see one whose arguments cannot be copied.
-    failed_write: OnceLock<Error>,
 }
 
 impl distkv_transaction {
     fn new(attempt: Transaction) -> Result<distkv_transaction> {
         let attempt = Slot::new("transaction", attempt)?;
-        Ok(distkv_transaction { attempt, borrowed: false, failed_write: OnceLock::new() })
+        Ok(distkv_transaction { attempt, borrowed: false })
     }
 
     fn get(transaction: *const distkv_transaction) -> Result<Transaction> {
@@ -46,10 +43,6 @@ impl distkv_transaction {
             return Err(Error::new(Kind::InvalidArgument, why));
         }
         self.attempt.get()
-    }
-
-    fn check_writes(&self) -> Result<()> {
-        self.failed_write.get().map_or(Ok(()), |error| Err(error.again()))
     }
 }
 
@@ -88,7 +81,7 @@ pub extern "C" fn distkv_transact(
                 distkv_transaction { borrowed: true, ..distkv_transaction::new(attempt.clone())? };
             match handles::take_back(body(&raw const transaction, user_data)) {
                 Some(error) => Err(*error),
-                None => Ok(transaction.check_writes()?),
+                None => Ok(()),
             }
         };
         Ok(client.transact(run, distkv_options::for_call(options)))
@@ -289,11 +282,9 @@ fn write(
     write: impl FnOnce(Transaction) -> Result<()>,
 ) -> *mut distkv_error {
     guard::call(|| {
-        handles::look(transaction, "transaction", |transaction| {
-            write(transaction.attempt.get()?).inspect_err(|error| {
-                transaction.failed_write.get_or_init(|| error.again());
-            })
-        })
+        let attempt = distkv_transaction::get(transaction)?;
+        // The core does not see a write whose arguments cannot be copied.
+        write(attempt.clone()).inspect_err(|error| attempt.fail(error.again()))
     })
 }
 
@@ -323,11 +314,7 @@ pub extern "C" fn distkv_transaction_commit_async(
 }
 
 fn commit(transaction: *const distkv_transaction) -> Result<Op<Option<Transaction>>> {
-    handles::look(transaction, "transaction", |transaction| {
-        let attempt = transaction.owned()?;
-        transaction.check_writes().inspect_err(|_| attempt.close())?;
-        Ok(attempt.commit())
-    })
+    handles::look(transaction, "transaction", |transaction| Ok(transaction.owned()?.commit()))
 }
 
 /// Ends a transaction from distkv_client_begin_transaction without writing, and checks that its reads were

@@ -113,6 +113,12 @@ impl TransactionHandle {
         Ok(guard(|| self.0.delete(key.into()))?)
     }
 
+    /// Makes the commit fail, after a write that the wrapper has rejected itself.
+    pub fn refuse_write(&self, too_large: bool, message: String) {
+        let kind = if too_large { api::Kind::TooLarge } else { api::Kind::InvalidArgument };
+        self.0.fail(api::Error::new(kind, message));
+    }
+
     /// Commits. Returns the next attempt after a conflict, otherwise None.
     #[uniffi::method(default(cancel = None))]
     pub async fn commit(

@@ -76,7 +76,7 @@ impl Client {
     /// Applies all writes atomically, in order and exactly once, if all checks hold. Returns one result per write.
     ///
     /// # Errors
-    /// `Conflict`, with [`Error::failed_check`] and, for a key, [`Error::revision`]; `TooLarge` above 10,000 writes, 10,000
+    /// `Conflict`, with [`Error::failed_check`] and, for a key, [`Error::revision`]; `InvalidArgument` for an empty range; `TooLarge` above 10,000 writes, 10,000
     /// checked keys, 256 ranges or 16 MiB; `Unsupported` below feature level 3; otherwise as [`put`](Client::put).
     pub fn commit(
         &self,
@@ -186,6 +186,14 @@ impl Transaction {
     pub fn delete(&self, key: Bytes) -> Result<()> {
         self.client.opened()?;
         self.attempt.write(key, None)
+    }
+
+    /// Makes the commit fail with this error. For wrappers that reject a write before it reaches [`put`](Transaction::put)
+    /// or [`delete`](Transaction::delete), so that the other writes cannot commit without it.
+    pub fn fail(&self, error: Error) {
+        if self.client.opened().is_ok() {
+            self.attempt.fail(error);
+        }
     }
 
     /// Commits, and returns `None`. After a conflict it returns the next attempt, on which the work must be repeated.

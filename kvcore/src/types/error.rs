@@ -155,7 +155,7 @@ impl Error {
         let message = match revision {
             None => "a check failed: the range holds a key that no check names",
             Some(0) => "a check failed: the key does not exist",
-            Some(_) => "a check failed: the key has another revision",
+            Some(_) => "a check failed: the key exists with another revision",
         };
         let error = Error::new(Kind::Conflict, message).at_check(check);
         match revision {

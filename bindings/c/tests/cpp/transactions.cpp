@@ -93,6 +93,11 @@ static void asynchronous_forms(const distkv::client &client)
     writes.put("async/key", "1").value();
     CHECK(client.commit_async(checks, writes, timeout).get().value().at(0).revision > 0);
     CHECK(client.commit_async(checks, writes, timeout).get().error().failed_check() == 1U);
+
+    // A check that was refused must not be left out silently.
+    distkv::checks incomplete;
+    CHECK(!incomplete.absent(std::string(20000, 'k')).ok());
+    CHECK(!client.commit(incomplete, writes, timeout).ok());
     CHECK(!client.put("async/key", "2", {timeout, 0}).error().failed_check());
     CHECK(client.increment("async/key").value() == 2);
     CHECK(client.count_async("async/", {timeout}).get().value() == 1);

@@ -41,6 +41,14 @@ impl Client {
         part: Part,
         timeout: Duration,
     ) -> Result<Vec<Outcome>> {
+        // Such a check would always hold, and let the writes through unguarded.
+        let empty =
+            |check: &Check| matches!(check, Check::Range { start, end: Some(end) } if end <= start);
+        if let Some((index, _)) = part.checks.iter().find(|(_, check)| empty(check)) {
+            let message =
+                "a range check's end is not after its start; omit the end for an unbounded range";
+            return Err(Error::new(Kind::InvalidArgument, message).with("check", index));
+        }
         let committed = self.commit_in_turn(attempt, part, self.turn(timeout), timeout).await;
         committed.map_err(|error| match error.failed_check() {
             Some(index) => error.with("check", index),

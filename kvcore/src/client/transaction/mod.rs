@@ -222,6 +222,13 @@ impl Transaction {
             })
     }
 
+    /// Makes the commit fail with this error, unless an earlier one is recorded.
+    pub fn fail(&self, error: Error) {
+        if let Some(state) = self.state.lock().as_mut() {
+            state.refused.get_or_insert(error);
+        }
+    }
+
     /// Ends the attempt without a request.
     pub fn close(&self) {
         *self.state.lock() = None;

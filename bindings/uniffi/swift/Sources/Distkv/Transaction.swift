@@ -41,15 +41,25 @@ public struct Transaction: Sendable {
     /// Buffers a put until the commit.
     public func put(_ key: some DataConvertible, _ value: some DataConvertible) throws {
         let (key, value) = (key.data, value.data)
-        try carry(key, value)
+        try checkWrite(bytes: key.count + value.count)
         try callNow { try handle.put(key: key, value: value) }
     }
 
     /// Buffers a delete until the commit.
     public func delete(_ key: some DataConvertible) throws {
         let key = key.data
-        try carry(key)
+        try checkWrite(bytes: key.count)
         try callNow { try handle.delete(key: key) }
+    }
+
+    /// If a write is too large to pass to the core, the other writes must not commit either.
+    private func checkWrite(bytes: Int) throws {
+        do {
+            try carry(bytes)
+        } catch let error as DistkvError {
+            handle.refuseWrite(tooLarge: true, message: error.message)
+            throw error
+        }
     }
 }
 

@@ -59,19 +59,27 @@ public class Transaction internal constructor(private val handle: TransactionHan
     public fun put(key: ByteArray, value: ByteArray): Unit = native { handle.put(key, value) }
 
     /** The same for text. */
-    public fun put(key: String, value: String): Unit = put(key.utf8(), value.utf8())
+    public fun put(key: String, value: String): Unit = put(written(key), written(value))
 
     /** The same for text. */
-    public fun put(key: String, value: ByteArray): Unit = put(key.utf8(), value)
+    public fun put(key: String, value: ByteArray): Unit = put(written(key), value)
 
     /** The same for text. */
-    public fun put(key: ByteArray, value: String): Unit = put(key, value.utf8())
+    public fun put(key: ByteArray, value: String): Unit = put(key, written(value))
 
     /** Buffers a delete until the commit. */
     public fun delete(key: ByteArray): Unit = native { handle.delete(key) }
 
     /** The same for text. */
-    public fun delete(key: String): Unit = delete(key.utf8())
+    public fun delete(key: String): Unit = delete(written(key))
+
+    /** Encodes an argument of a write. If that fails, the other writes must not commit either. */
+    private fun written(text: String): ByteArray = try {
+        text.utf8()
+    } catch (error: DistkvException.InvalidArgument) {
+        handle.refuseWrite(false, error.message.orEmpty())
+        throw error
+    }
 }
 
 /** Runs [body] on [first] and on each following attempt, until one commits or fails after consistent reads. */

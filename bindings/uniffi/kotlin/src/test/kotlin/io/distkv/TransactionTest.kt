@@ -61,6 +61,17 @@ class TransactionTest {
     }
 
     @Test
+    fun `an ignored error of a write commits nothing`(): Unit = runBlocking {
+        assertThrows<DistkvException.InvalidArgument> {
+            db.transact { tx ->
+                tx.put("half", "1")
+                runCatching { tx.put("other half", "\uD800") }
+            }
+        }
+        assertNull(db.get("half"))
+    }
+
+    @Test
     fun `cancellation before the commit commits nothing`(): Unit = runBlocking {
         val call = async {
             db.transact { tx ->
