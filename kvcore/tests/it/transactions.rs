@@ -95,7 +95,10 @@ fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
                 }
             });
         }
-        eventually("all make progress", || rounds.iter().all(|it| it.load(Ordering::Relaxed) >= 5));
+        for round in 1..=5 {
+            let reached = |rounds: &AtomicU64| rounds.load(Ordering::Relaxed) >= round;
+            eventually("all complete another round", || rounds.iter().all(reached));
+        }
     });
     println!("rounds of each worker: {rounds:?}");
     assert_eq!(cluster.client(0).transact(by_key, long()).unwrap(), 0);
