@@ -126,16 +126,13 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
 }
 
 /// Waits until something is so.
-pub fn wait(
-    patience: Duration,
-    mut look: impl FnMut() -> Result<(), String>,
-) -> Result<(), String> {
-    let end = machine::elapsed() + patience;
+pub fn wait(timeout: Duration, mut look: impl FnMut() -> Result<(), String>) -> Result<(), String> {
+    let end = machine::elapsed() + timeout;
     loop {
         match look() {
             Ok(()) => return Ok(()),
             Err(why) if machine::elapsed() > end => {
-                return Err(format!("after {patience:?}: {why}"));
+                return Err(format!("after {timeout:?}: {why}"));
             }
             Err(_) => thread::sleep(LOOK),
         }
