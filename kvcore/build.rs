@@ -6,8 +6,9 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 4] = [
+const FILES: [&str; 5] = [
     "distkv/v1/kv.proto",
+    "distkv/v1/coordination.proto",
     "distkv/v1/cluster.proto",
     "distkv/v1/execute.proto",
     "distkv/v1/peer.proto",

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -389,6 +390,15 @@ impl Client {
     /// The underlying client, unless this one is closed or was inherited by a fork.
     pub(super) fn opened(&self) -> Result<&client::Client> {
         self.check_open().map(|()| &self.0.client)
+    }
+
+    /// Completes without an error when `signal` does, or the runtime ends.
+    pub(super) fn signal(&self, signal: BoxFuture<'static, ()>) -> Op<()> {
+        Op::signal(&self.0.handle, signal)
+    }
+
+    pub(super) fn is_forked(&self) -> bool {
+        fork::check(self.0.generation).is_err()
     }
 
     fn check_open(&self) -> Result<()> {

@@ -10,7 +10,8 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! Files: `node` and `client` are the handles; `administration`, `scan`, `transaction` and `update` add operations;
+//! Files: `node` and `client` are the handles; `administration`, `scan`, `transaction`, `update`, `expiry`, `lease`,
+//! `lock` and `watch` add operations;
 //! `op` and `callbacks` deliver results; `options`, `settings` and `settings_table` define options;
 //! `runtime`, `system` and `fork` deal with threads and the host process.
 
@@ -18,8 +19,12 @@ mod access;
 mod administration;
 mod callbacks;
 mod client;
+mod expiry;
 #[allow(unsafe_code)]
 mod fork;
+mod handle;
+mod lease;
+mod lock;
 mod logs;
 mod node;
 mod op;
@@ -31,9 +36,12 @@ mod settings_table;
 mod system;
 mod transaction;
 mod update;
+mod watch;
 
 pub use client::{Changed, Client, Entry};
 pub use fork::Process;
+pub use lease::Lease;
+pub use lock::Lock;
 pub use logs::{LogLevel, LogRecord, Logs};
 pub use node::Node;
 pub use op::{Op, may_wait};
@@ -42,7 +50,9 @@ pub use scan::{Pair, Scan};
 pub use settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
 pub use transaction::Transaction;
 pub use update::{Step, Update};
+pub use watch::{Watch, WatchOptions};
 
+pub use crate::client::Event;
 #[cfg(feature = "rocksdb")]
 pub use crate::node::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
 pub use crate::node::{
@@ -57,6 +67,7 @@ pub use crate::types::config::{
     Credentials, Founding, NodeConfig, NodeOptions, Retune, StorageConfig, Timers, TlsConfig,
     Tuning,
 };
+pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, ttl_from_seconds};
 pub use crate::types::limits;
 pub use crate::types::transaction::Check;
 pub use crate::types::{

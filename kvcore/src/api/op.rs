@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
@@ -263,6 +265,26 @@ impl<T: Send + 'static> Op<T> {
                 runtime.spawn(async move { shared.finish(Err(cancelled())) });
             }
         }
+    }
+}
+
+impl Op<()> {
+    /// Completes when `signal` does. It fails only if it is cancelled, not if the runtime ends.
+    pub(super) fn signal(runtime: &Handle, signal: BoxFuture<'static, ()>) -> Op<()> {
+        struct Signalled(Arc<Shared<()>>);
+        impl Drop for Signalled {
+            fn drop(&mut self) {
+                self.0.finish(if self.0.cancelled.load(Ordering::Acquire) {
+                    Err(cancelled())
+                } else {
+                    Ok(())
+                });
+            }
+        }
+        let shared = Shared::pending(None);
+        let signalled = Signalled(shared.clone());
+        let task = runtime.spawn(signal.map(move |()| drop(signalled)));
+        Op { shared, work: Work::Task(task.abort_handle()) }
     }
 }
 

@@ -32,6 +32,13 @@ impl Clock for System {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }
+
+    fn boot(&self) -> Option<u64> {
+        // Neither file is on a disk. A time namespace shifts the clock within one boot.
+        let mut origin = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+        origin.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
+        Some(xxhash_rust::xxh3::xxh3_64(&origin))
+    }
 }
 
 thread_local! {

@@ -6,6 +6,7 @@ use super::client::{Changed, Client};
 use super::op::{self, Op};
 use super::options::{CallOptions, ScanOptions};
 use crate::client;
+use crate::types::expiry::{Expiry, Fence};
 use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Consistency, Error, Kind, Result};
 
@@ -84,12 +85,7 @@ impl Client {
         writes: Vec<Change>,
         options: CallOptions,
     ) -> Op<Vec<Changed>> {
-        let timeout = self.timeout(&options);
-        self.start(move |client| async move {
-            options.unconditional()?;
-            let outcomes = client.commit(None, Part::new(checks, writes), timeout).await?;
-            outcomes.into_iter().map(Changed::try_from).collect()
-        })
+        self.commit_part(Part::new(checks, writes), None, options)
     }
 
     /// Adds to the signed 64-bit integer that a key holds as decimal text, and returns the sum. An absent key counts as 0.
@@ -177,6 +173,24 @@ impl Transaction {
     pub fn put(&self, key: Bytes, value: Bytes) -> Result<()> {
         self.client.opened()?;
         self.attempt.write(key, Some(value))
+    }
+
+    /// As [`put`](Transaction::put), with a TTL or a lease. The commit fails with `NotFound` if the lease has ended.
+    ///
+    /// # Errors
+    /// As [`put`](Transaction::put).
+    pub fn put_with(&self, key: Bytes, value: Bytes, expiry: Expiry) -> Result<()> {
+        self.client.opened()?;
+        self.attempt.write_with(key, Some(value), expiry)
+    }
+
+    /// Makes the commit fail with `Conflict`, without a retry, if the lock is lost by then. Does not block.
+    ///
+    /// # Errors
+    /// `Closed`.
+    pub fn fence(&self, fence: Fence) -> Result<()> {
+        self.client.opened()?;
+        self.attempt.fence(fence)
     }
 
     /// Deletes a key when the transaction commits. Does not block.

@@ -9,24 +9,36 @@
 //! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions.
 //! - `prefix` counts and deletes by prefix, and `increment` adds to counters.
 //! - `transaction` collects reads and writes for one commit.
+//! - `expiry` writes with TTLs, leases and fences. `lease` and `lock` acquire what `renewal` keeps alive.
+//! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
 //!
 //! Invariant: once an attempt may have been applied, the outcome stays unknown until the partition
 //! itself reports it.
 
+mod background;
 mod batcher;
+mod expiry;
 mod increment;
+mod lease;
+mod lock;
 mod multi_key;
 mod operations;
 mod prefix;
+mod renewal;
 mod retry;
 mod router;
 mod scan;
 mod send_window;
 mod session;
 mod transaction;
+mod watch;
 
 pub use batcher::{Sending, Waiter};
 pub use operations::{Attempt, Client, Found, Way, revision};
+pub use renewal::Holder;
 pub use router::Router;
 pub use scan::{Pair, Query, Scan, behind};
 pub use transaction::Transaction;
+#[doc(hidden)]
+pub use watch::rewrite_cursor;
+pub use watch::{Event, Watch, WatchQuery};

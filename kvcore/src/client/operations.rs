@@ -8,6 +8,7 @@ use futures::FutureExt;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
+use super::background::Background;
 use super::batcher::{self, Batcher, Sending, Waiter};
 use super::retry::{self, WhenBlocked};
 use super::router::Router;
@@ -39,6 +40,7 @@ pub struct Client {
     /// How many partitions there are, once that is known.
     partitions: Arc<OnceCell<u16>>,
     pub(super) batcher: Batcher,
+    pub(super) background: Arc<Background>,
 }
 
 /// What a read found, and how it was done.
@@ -88,7 +90,16 @@ impl Client {
         let session = Session::new(seam.clone());
         let in_flight = Budget::new(limits.inflight_bytes);
         let batcher = Batcher::default();
-        Client { way, session, seam, limits, in_flight, partitions: Arc::default(), batcher }
+        Client {
+            way,
+            session,
+            seam,
+            limits,
+            in_flight,
+            partitions: Arc::default(),
+            batcher,
+            background: Arc::default(),
+        }
     }
 
     /// The same for a cluster that is known to have so many partitions.
@@ -159,7 +170,7 @@ impl Client {
 
     /// The same client, by another way.
     pub fn by(&self, way: Way) -> Client {
-        Client { way, batcher: Batcher::default(), ..self.clone() }
+        Client { way, batcher: Batcher::default(), background: Arc::default(), ..self.clone() }
     }
 
     /// Makes a change that is numbered by the caller's own session, as for [`put`](Client::put).
@@ -305,9 +316,10 @@ impl Client {
         Ok(self.share_for(waiter(), partition, (key, value), room, timeout))
     }
 
-    /// Ends the calls that puts share; whoever waits for them hears `Cancelled`. Others end with whoever waits.
+    /// Ends the calls that puts share; whoever waits for them hears `Cancelled`. Ends watches and renewals too.
     pub fn close(&self) {
         self.batcher.close();
+        self.background.close();
     }
 
     /// The partition of a key, if it is known how many there are.
@@ -399,38 +411,49 @@ impl Client {
         timeout: Duration,
     ) -> Result<message::Executed> {
         retry::until_with(blocked, timeout, self.seam.entropy.next_u64(), |left| {
-            let peer = match (&self.way, partition) {
-                (Way::Here(peer), _) => peer.clone(),
-                (Way::Routed(router), Some(partition)) if freshness.anywhere() => {
-                    router.holder(partition)
-                }
-                (Way::Routed(router), Some(partition)) => router.leader(partition),
-                (Way::Routed(router), None) => router.anybody(),
-            };
-            // Mapped, because an async block would hold the call twice.
-            peer.call(request::Body::Execute(execute()), left).map(move |answer| {
-                if let Way::Routed(router) = &self.way {
-                    match &answer {
-                        Ok(reply::Body::Executed(executed)) => router.heard(partition, executed),
-                        Ok(_) => {}
-                        Err(error) if elsewhere(error.kind()) && !error.is_blocked() => {
-                            router.failed(partition)
-                        }
-                        Err(_) => {}
-                    }
-                }
-                match answer {
-                    Ok(reply::Body::Executed(executed)) => Ok(executed),
-                    Ok(_) => Err(unexpected()),
-                    // Somebody else has a member's address now; the other members are ours.
-                    Err(error) if error.kind() == Kind::WrongCluster => {
-                        Err(error.into_kind(Kind::Unavailable))
-                    }
-                    Err(error) => Err(error),
-                }
-            })
+            self.send_once(partition, execute(), freshness, left)
         })
         .await
+    }
+
+    /// Sends a request once.
+    pub(super) fn send_once(
+        &self,
+        partition: Option<PartitionId>,
+        execute: message::Execute,
+        freshness: Freshness,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<message::Executed>> {
+        let peer = match (&self.way, partition) {
+            (Way::Here(peer), _) => peer.clone(),
+            (Way::Routed(router), Some(partition)) if freshness.anywhere() => {
+                router.holder(partition)
+            }
+            (Way::Routed(router), Some(partition)) => router.leader(partition),
+            (Way::Routed(router), None) => router.anybody(),
+        };
+        // Mapped, because an async block would hold the call twice.
+        peer.call(request::Body::Execute(execute), timeout).map(move |answer| {
+            if let Way::Routed(router) = &self.way {
+                match &answer {
+                    Ok(reply::Body::Executed(executed)) => router.heard(partition, executed),
+                    Ok(_) => {}
+                    Err(error) if elsewhere(error.kind()) && !error.is_blocked() => {
+                        router.failed(partition)
+                    }
+                    Err(_) => {}
+                }
+            }
+            match answer {
+                Ok(reply::Body::Executed(executed)) => Ok(executed),
+                Ok(_) => Err(unexpected()),
+                // Somebody else has a member's address now; the other members are ours.
+                Err(error) if error.kind() == Kind::WrongCluster => {
+                    Err(error.into_kind(Kind::Unavailable))
+                }
+                Err(error) => Err(error),
+            }
+        })
     }
 }
 

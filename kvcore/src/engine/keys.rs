@@ -10,6 +10,14 @@
 //!                            5 transaction 0: the lowest attempt index that may commit
 //!                                          1 | attempt: locks and staged writes
 //!                                          2 | attempt | participant u16: a commit record
+//!                            6 elapsed     elapsed time
+//!                            7 expiry      0 | user's key: its expiries
+//!                                          1 | deadline u64 | revision u64: the key that expires then
+//!                                          2 | lease u64 | revision u64: a key of that lease
+//!                            8 lease       lease u64: a lease whose home this is
+//!                            9 watch       0: the journal's header
+//!                                          1 | exact u8 | key or prefix: a subscription
+//!                                          2 | position u64: the chunk of the journal that ends there
 //! ```
 //!
 //! An attempt is home u16 | index u64 | nonce u64.
@@ -36,6 +44,10 @@ const APPLIED: u8 = 2;
 const SESSION: u8 = 3;
 const STATE: u8 = 4;
 const TRANSACTION: u8 = 5;
+const ELAPSED: u8 = 6;
+const EXPIRY: u8 = 7;
+const LEASE: u8 = 8;
+const WATCH: u8 = 9;
 
 /// What stands before each user's key of a group in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
@@ -150,6 +162,65 @@ fn attempt_record(group: GroupId, kind: u8, attempt: AttemptId) -> Vec<u8> {
     stored.put_u64(attempt.index);
     stored.put_u64(attempt.nonce);
     stored
+}
+
+/// The key of a partition's elapsed time.
+pub fn elapsed(group: GroupId) -> Vec<u8> {
+    meta(group, ELAPSED)
+}
+
+/// The expiry records of all keys, without their indexes.
+pub fn expiry_range(group: GroupId) -> Range<Vec<u8>> {
+    tagged(group, EXPIRY, &[0], &[])..tagged(group, EXPIRY, &[1], &[])
+}
+
+/// The key of the expiry record of a user's key.
+pub fn expiry(group: GroupId, key: &[u8]) -> Vec<u8> {
+    tagged(group, EXPIRY, &[0], key)
+}
+
+/// A key in the index by deadline and revision.
+pub fn by_deadline(group: GroupId, numbers: [u64; 2]) -> Vec<u8> {
+    tagged(group, EXPIRY, &[1], numbers.map(u64::to_be_bytes).as_flattened())
+}
+
+/// A key in the index by lease and revision.
+pub fn by_lease(group: GroupId, numbers: [u64; 2]) -> Vec<u8> {
+    tagged(group, EXPIRY, &[2], numbers.map(u64::to_be_bytes).as_flattened())
+}
+
+/// The records of all leases.
+pub fn lease_range(group: GroupId) -> Range<Vec<u8>> {
+    meta(group, LEASE)..meta(group, LEASE + 1)
+}
+
+/// The key of a lease's record.
+pub fn lease(group: GroupId, lease: u64) -> Vec<u8> {
+    tagged(group, LEASE, &[], &lease.to_be_bytes())
+}
+
+/// The key of the journal's header.
+pub fn journal_header(group: GroupId) -> Vec<u8> {
+    tagged(group, WATCH, &[0], &[])
+}
+
+/// The records of all subscriptions.
+pub fn subscription_range(group: GroupId) -> Range<Vec<u8>> {
+    tagged(group, WATCH, &[1], &[])..tagged(group, WATCH, &[2], &[])
+}
+
+/// The key of the subscription to a key, or else to a prefix.
+pub fn subscription(group: GroupId, exact: bool, key: &[u8]) -> Vec<u8> {
+    tagged(group, WATCH, &[1, exact.into()], key)
+}
+
+/// The chunks of the journal that end at a position or later.
+pub fn journal_from(group: GroupId, position: u64) -> Range<Vec<u8>> {
+    tagged(group, WATCH, &[2], &position.to_be_bytes())..tagged(group, WATCH, &[3], &[])
+}
+
+fn tagged(group: GroupId, tag: u8, kind: &[u8], rest: &[u8]) -> Vec<u8> {
+    [&data_prefix(group)[..], &[tag], kind, rest].concat()
 }
 
 /// Every stored group, with the value of its replica record, partitions first. Takes one short read

@@ -92,6 +92,10 @@ pub(super) struct Core {
     pub(super) departed: watch::Sender<Option<Departure>>,
     pub(super) metadata: Metadata,
     pub(super) host: Host,
+    /// Keys that leaders here have deleted because their TTL or lease was over.
+    pub(super) keys_expired: AtomicU64,
+    /// Leases that leaders here have ended because they were not renewed.
+    pub(super) leases_expired: AtomicU64,
     pub(super) outbox: Outbox,
 }
 

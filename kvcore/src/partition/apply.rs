@@ -7,76 +7,21 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::entry::Entry;
+use super::expiry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
 use super::readers::Readers;
 use super::sessions::{Sessions, Verdict, untimely};
 use super::transactions::{self, Locks};
+use super::watch::{Feed, Journal};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
-use crate::types::level::{self, FeatureLevel};
 use crate::types::{
     Bug, Change, Command, Error, GroupId, Kind, Mutation, Outcome, PartitionId, Result, Revision,
     planted,
 };
 use crate::wal::Position;
-
-/// The first byte of each entry. A replica that meets a larger one stops rather than guess.
-const FORMAT: u8 = 2;
-/// That of an entry that has a batch among its commands; for the rest it is the same.
-const WITH_BATCHES: u8 = 3;
-/// That of an entry above feature level 0. The level follows, then the same as in the others.
-const WITH_LEVEL: u8 = 4;
-
-/// One log entry: commands that were waiting together. `B` holds keys and values, as in a [`Command`].
-#[derive(Serialize, Deserialize)]
-pub(super) struct Entry<B = Bytes> {
-    /// The feature level whose rules apply to it. In the entry, so that all replicas switch at the same index.
-    #[serde(skip)]
-    pub(super) level: FeatureLevel,
-    /// What time it was for the leader when it proposed the entry; log time is the largest seen.
-    pub(super) time_ms: u64,
-    pub(super) commands: Vec<Command<B>>,
-}
-
-impl<B: AsRef<[u8]> + Serialize> Entry<B> {
-    pub(super) fn encode(&self) -> Result<Bytes> {
-        let batches = |command: &Command<B>| matches!(command.mutation, Mutation::Batch { .. });
-        let format = if self.commands.iter().any(batches) { WITH_BATCHES } else { FORMAT };
-        // The log keeps it for long: room that is found by doubling would stay unused, and be half of it.
-        let weight = |command: &Command<B>| 64 + command.mutation.weight();
-        let mut bytes = Vec::with_capacity(16 + self.commands.iter().map(weight).sum::<usize>());
-        match self.level {
-            0 => bytes.push(format),
-            level => bytes.extend([WITH_LEVEL, level]),
-        }
-        postcard::to_extend(self, bytes)
-            .map(Bytes::from)
-            .map_err(|error| Error::internal("commands cannot be encoded").because(error))
-    }
-}
-
-impl<'a> Entry<&'a [u8]> {
-    /// What was encoded. Keys and values stay where they are.
-    pub(super) fn decode(payload: &'a [u8]) -> Result<Entry<&'a [u8]>> {
-        let (level, rest) = match payload {
-            [FORMAT | WITH_BATCHES, rest @ ..] => (0, rest),
-            [WITH_LEVEL, level, rest @ ..] => (level::known((*level).into())?, rest),
-            _ => {
-                return Err(Error::new(
-                    Kind::Unsupported,
-                    "log entry has an unknown format; check this node's version",
-                )
-                .with("format", payload.first().unwrap_or(&0))
-                .with("known", WITH_LEVEL));
-            }
-        };
-        let entry = postcard::from_bytes(rest).map_err(|error| {
-            Error::new(Kind::Corruption, "log entry does not parse").because(error)
-        })?;
-        Ok(Entry { level, ..entry })
-    }
-}
 
 /// What a partition counts.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -104,6 +49,8 @@ pub(super) struct Partition {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) header: Header,
     pub(super) locks: Locks,
+    pub(super) expiry: expiry::apply::State,
+    pub(super) journal: Journal,
     /// That of the header, for who proposes.
     log_time: LogTime,
     sessions: Sessions,
@@ -153,6 +100,8 @@ impl Partition {
             engine,
             header: Header::default(),
             locks: Locks::default(),
+            expiry: expiry::apply::State::default(),
+            journal: Journal::new(group, Feed::default()),
             log_time: LogTime::default(),
             sessions: Sessions::new(group, session_limit),
             unwritten: Unwritten::default(),
@@ -176,7 +125,7 @@ impl Partition {
         }
         match self.prefetched.get(&key) {
             Some(stored) => Ok(*stored),
-            None => Stored::of(self.engine.get(Family::Data, &key)?),
+            None => Stored::of(self.read(Family::Data, &key)?),
         }
     }
 
@@ -212,18 +161,38 @@ impl Partition {
             Mutation::Commit { part, votes, .. } => self.commit(part, votes.as_deref(), batch),
             Mutation::Prepare { attempt, part } => self.prepare(*attempt, part, batch),
             Mutation::Complete { steps } => self.complete(steps, batch),
+            Mutation::Coordinate(command) => self.coordinate(command, batch),
         }
     }
 
-    fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Outcome {
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Outcome {
         self.header.revision += 1;
         self.store(key, value, self.header.revision, batch);
         Outcome::Put { revision: self.header.revision }
     }
 
-    pub(super) fn store(&self, key: &[u8], value: &[u8], revision: Revision, batch: &mut Batch) {
+    pub(super) fn store(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        revision: Revision,
+        batch: &mut Batch,
+    ) {
         let (group, written_by) = (keys::data_prefix(self.group), revision.to_le_bytes());
         batch.put_pieces(Family::Data, &[&group, key], &[&written_by, value]);
+        self.journal.note(key, Some(value), revision);
+    }
+
+    /// Removes a key that exists.
+    pub(super) fn remove(
+        &mut self,
+        key: &[u8],
+        revision: Revision,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        batch.delete(Family::Data, keys::data(self.group, key));
+        self.journal.note(key, None, revision);
+        self.clear_expiries(key, revision, batch)
     }
 
     fn increment(&mut self, key: &[u8], by: i64, batch: &mut Batch) -> Result<Outcome> {
@@ -235,11 +204,11 @@ impl Partition {
         Ok(Outcome::Incremented { value, revision: self.header.revision })
     }
 
-    fn delete(&mut self, key: &[u8], batch: &mut Batch) -> Result<Outcome> {
+    pub(super) fn delete(&mut self, key: &[u8], batch: &mut Batch) -> Result<Outcome> {
         let existed = self.stored(key, batch)?.revision != 0;
         if existed {
             self.header.revision += 1;
-            batch.delete(Family::Data, keys::data(self.group, key));
+            self.remove(key, self.header.revision, batch)?;
         }
         Ok(Outcome::Deleted { existed })
     }
@@ -273,13 +242,19 @@ impl Apply for Partition {
         self.header = Header::read(view.as_ref(), self.group)?;
         self.log_time.reached(self.header.time_ms);
         transactions::apply::load(&self.locks, view.as_ref(), self.group)?;
+        self.expiry.load(view.as_ref(), self.group)?;
+        self.journal.load(view.as_ref(), self.header.revision)?;
         self.sessions.load(view.as_ref())
     }
 
     fn prefetch<'a>(&'a mut self, payloads: &'a [Bytes]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            self.prefetched =
-                prefetch::revisions(&self.engine, &self.readers, self.group, payloads).await?;
+            let needed = prefetch::Needed::by(payloads)?;
+            self.prefetched = needed.revisions(&self.engine, &self.readers, self.group).await?;
+            if self.expiry.used {
+                self.expiry.records =
+                    needed.expiries(&self.engine, &self.readers, self.group).await?;
+            }
             Ok(())
         })
     }
@@ -291,8 +266,13 @@ impl Apply for Partition {
         self.header.time_ms = self.header.time_ms.max(entry.time_ms);
         self.log_time.reached(self.header.time_ms);
         self.sessions.expire(self.header.time_ms, batch);
-        let outcomes: Result<Vec<Outcome>> =
-            entry.commands.iter().map(|command| self.run(command, batch)).collect();
+        self.expiry.begin_entry(self.group, at.term, entry.stamp, batch)?;
+        let outcomes = entry.commands.iter().map(|command| {
+            let outcome = self.run(command, batch)?;
+            self.journal.end_command(batch).map(|()| outcome)
+        });
+        let outcomes: Result<Vec<Outcome>> = outcomes.collect();
+        self.journal.end_entry(batch)?;
         let header = postcard::to_stdvec(&self.header).map_err(|error| {
             Error::internal("partition header cannot be encoded").because(error)
         })?;
@@ -304,6 +284,8 @@ impl Apply for Partition {
         self.unwritten = Unwritten::default();
         self.prefetched = HashMap::new();
         self.locks.written();
+        self.expiry.written();
+        self.journal.written(self.header.revision);
     }
 }
 

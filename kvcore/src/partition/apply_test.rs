@@ -1,5 +1,7 @@
 use super::*;
 use crate::engine::MemoryEngine;
+use crate::partition::entry::{FORMAT, WITH_BATCHES, WITH_LEVEL};
+use crate::types::level;
 use crate::types::{SessionId, limits};
 
 struct Bench {
@@ -35,7 +37,7 @@ impl Bench {
 
     fn entry(&mut self, time_ms: u64, commands: Vec<Command>) -> Vec<Outcome> {
         self.index += 1;
-        let payload = Entry { level: 0, time_ms, commands }.encode().unwrap();
+        let payload = Entry { stamp: None, level: 0, time_ms, commands }.encode().unwrap();
         let mut batch = Batch::default();
         let at = Position { term: 1, index: self.index };
         let reply = self.partition.apply(at, &payload, &mut batch).unwrap();
@@ -245,8 +247,9 @@ fn only_an_entry_with_a_batch_needs_replicas_that_know_batches() {
     let mut bench = Bench::new();
     let (single, batch) =
         (bench.command(put("a", "1")), bench.command(Mutation::Batch { changes: Vec::new() }));
-    let first =
-        |commands| Entry { level: 0, time_ms: 1, commands }.encode().unwrap().first().copied();
+    let first = |commands| {
+        Entry { stamp: None, level: 0, time_ms: 1, commands }.encode().unwrap().first().copied()
+    };
     assert_eq!(first(vec![single.clone()]), Some(FORMAT));
     assert_eq!(first(vec![single, batch]), Some(WITH_BATCHES));
     let unknown = Entry::decode(&[WITH_BATCHES + 1]).err().unwrap();
@@ -287,8 +290,12 @@ fn level_1_sustains_500_new_sessions_a_second_and_recognizes_their_retries() {
                 if_revision: None,
             },
         };
-        let entry =
-            Entry { level, time_ms: now * 1000, commands: (1..=500).map(command).collect() };
+        let entry = Entry {
+            stamp: None,
+            level,
+            time_ms: now * 1000,
+            commands: (1..=500).map(command).collect(),
+        };
         let at = Position { term: 1, index: now };
         let reply = bench.partition.apply(at, &entry.encode().unwrap(), &mut Batch::default());
         let Ok(Reply::Outcomes(mut outcomes)) = reply else { panic!("{reply:?}") };

@@ -4,20 +4,30 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::apply::{self, Entry};
-use super::{sessions, transactions};
+use super::entry::Entry;
+use super::{apply, elapsed, expiry, records, sessions, transactions, watch};
+use crate::types::watch::Filter;
 use crate::types::{Error, Kind, Result};
 
 /// Reads a record, and writes it anew.
 pub type Rewrite = fn(&[u8]) -> Result<Bytes>;
 
 /// All records of this floor that lie on disk.
-pub const RECORDS: [Rewrite; 5] = [
+pub const RECORDS: [Rewrite; 11] = [
     |bytes| Entry::decode(bytes)?.encode(),
     rewrite::<apply::Header>,
     rewrite::<sessions::Header>,
     rewrite::<sessions::Record>,
     |bytes| Ok(transactions::apply::Record::decode(bytes)?.encode()?.into()),
+    rewrite::<elapsed::Elapsed>,
+    rewrite::<expiry::apply::Record>,
+    rewrite::<expiry::LeaseState>,
+    rewrite::<watch::apply::Header>,
+    rewrite::<(Filter, u64)>,
+    |bytes| {
+        let changes = watch::apply::changes(bytes)?;
+        Ok(changes.iter().map(records::encode).collect::<Result<Vec<_>>>()?.concat().into())
+    },
 ];
 
 fn rewrite<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Bytes> {

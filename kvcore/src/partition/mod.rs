@@ -10,12 +10,17 @@
 //!   or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
 //!   point-in-time `view`. `readers` runs reads that may block on the disk.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
+//! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
+//! - `entry` and `records` encode log entries and stored records.
 //! - `verify` checks the data of a stopped node, and `fuzzing` exposes the decoders.
 //!
 //! Each key stores an 8-byte revision followed by the value. The partition also stores its revision
 //! counter, its log time, and one record per response that a retry may still need.
 
 mod apply;
+mod elapsed;
+mod entry;
+mod expiry;
 #[doc(hidden)]
 pub mod fuzzing;
 mod lease;
@@ -24,15 +29,19 @@ mod prefetch;
 mod propose;
 mod read_index;
 mod readers;
+mod records;
 mod replica;
 mod sessions;
 mod transactions;
 mod verify;
 mod view;
+mod watch;
 mod writer;
 
+pub use expiry::{Attaching, Expires, LeaseState};
 pub use readers::{ReadPools, Readers};
 pub use replica::{Replica, ReplicaOptions};
 pub use transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 pub use verify::{Tally, audit, audit_entry};
 pub use view::{Moment, Pair, Span, Value};
+pub use watch::{Polled, Subscribed};

@@ -1,13 +1,18 @@
-//! Reads the stored revisions that log entries depend on before they are applied: cache hits inline, misses in parallel.
+//! Reads the stored revisions and expiries that log entries depend on before they are applied: cache hits inline, misses in parallel.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::apply::{Entry, split_stored};
+use super::apply::split_stored;
+use super::entry::Entry;
+use super::expiry::apply::Record;
 use super::readers::Readers;
+use super::records;
 use crate::engine::{Engine, Family, keys};
+use crate::types::coordination::Coordination;
+use crate::types::expiry::Expiry;
 use crate::types::transaction::Check;
 use crate::types::{Change, GroupId, Mutation, Result, Revision};
 
@@ -44,17 +49,85 @@ impl Stored {
     }
 }
 
-/// The stored revisions of the keys that these entries check, increment or delete, by engine key.
-pub(super) async fn revisions(
+/// The keys that log entries depend on.
+#[derive(Default)]
+pub(super) struct Needed<'a> {
+    /// Those that are checked or incremented.
+    checked: Vec<&'a [u8]>,
+    /// Those whose expiry may change as well.
+    expiring: Vec<&'a [u8]>,
+}
+
+impl<'a> Needed<'a> {
+    pub(super) fn by(payloads: &'a [Bytes]) -> Result<Needed<'a>> {
+        let mut needed = Needed::default();
+        for payload in payloads {
+            Entry::decode(payload)?.commands.into_iter().for_each(|it| needed.add(it.mutation));
+        }
+        Ok(needed)
+    }
+
+    fn add(&mut self, mutation: Mutation<&'a [u8]>) {
+        let Needed { checked, expiring } = self;
+        match mutation {
+            Mutation::Put { if_revision: None, .. } | Mutation::Complete { .. } => {}
+            Mutation::Put { key, .. } | Mutation::Increment { key, .. } => checked.push(key),
+            Mutation::Delete { key, .. }
+            | Mutation::Coordinate(
+                Coordination::Acquire { key, .. } | Coordination::SetTtl { key, .. },
+            ) => expiring.push(key),
+            Mutation::Coordinate(Coordination::Expire { keys, .. }) => expiring.extend(keys),
+            Mutation::Coordinate(_) => {}
+            Mutation::Batch { changes } => expiring.extend(changes.into_iter().filter_map(deleted)),
+            Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => {
+                expiring.extend(part.writes.into_iter().enumerate().filter_map(
+                    |(index, write)| match part.expiries.of(index) {
+                        Expiry::Never => deleted(write),
+                        _ => Some(*write.key()),
+                    },
+                ));
+                checked.extend(part.checks.into_iter().filter_map(|(_, check)| match check {
+                    Check::Revision { key, .. } => Some(key),
+                    Check::Range { .. } => None,
+                }));
+            }
+        }
+    }
+
+    /// Their stored revisions, by engine key.
+    pub(super) async fn revisions(
+        &self,
+        engine: &Arc<dyn Engine>,
+        readers: &Readers,
+        group: GroupId,
+    ) -> Result<HashMap<Vec<u8>, Stored>> {
+        let keys = self.checked.iter().chain(&self.expiring).map(|key| keys::data(group, key));
+        read(engine, readers, Family::Data, keys.collect(), Stored::of).await
+    }
+
+    /// The expiry records, by engine key.
+    pub(super) async fn expiries(
+        &self,
+        engine: &Arc<dyn Engine>,
+        readers: &Readers,
+        group: GroupId,
+    ) -> Result<HashMap<Vec<u8>, Record>> {
+        let keys = self.expiring.iter().map(|key| keys::expiry(group, key));
+        read(engine, readers, Family::Meta, keys.collect(), records::decode_or_default).await
+    }
+}
+
+async fn read<T: Send + 'static>(
     engine: &Arc<dyn Engine>,
     readers: &Readers,
-    group: GroupId,
-    payloads: &[Bytes],
-) -> Result<HashMap<Vec<u8>, Stored>> {
+    family: Family,
+    keys: Vec<Vec<u8>>,
+    parse: fn(Option<Bytes>) -> Result<T>,
+) -> Result<HashMap<Vec<u8>, T>> {
     let (mut found, mut misses) = (HashMap::new(), Vec::new());
-    for key in needed(payloads)?.into_iter().map(|key| keys::data(group, key)) {
-        match engine.get_cached(Family::Data, &key)? {
-            Some(stored) => drop(found.insert(key, Stored::of(stored)?)),
+    for key in keys {
+        match engine.get_cached(family, &key)? {
+            Some(stored) => drop(found.insert(key, parse(stored)?)),
             None => misses.push(key),
         }
     }
@@ -62,36 +135,11 @@ pub(super) async fn revisions(
     misses.sort_unstable();
     let parts = misses.chunks(misses.len().div_ceil(PARTS).max(1)).map(|part| {
         let (engine, part) = (engine.clone(), part.to_vec());
-        readers.read(move || {
-            part.iter().map(|key| Stored::of(engine.get(Family::Data, key)?)).collect()
-        })
+        readers.read(move || part.iter().map(|key| parse(engine.get(family, key)?)).collect())
     });
-    let read: Vec<Vec<Stored>> = futures::future::try_join_all(parts).await?;
+    let read: Vec<Vec<T>> = futures::future::try_join_all(parts).await?;
     found.extend(misses.into_iter().zip(read.into_iter().flatten()));
     Ok(found)
-}
-
-fn needed(payloads: &[Bytes]) -> Result<Vec<&[u8]>> {
-    let mut keys = Vec::new();
-    for payload in payloads {
-        for command in Entry::decode(payload)?.commands {
-            match command.mutation {
-                Mutation::Put { if_revision: None, .. } | Mutation::Complete { .. } => {}
-                Mutation::Put { key, .. }
-                | Mutation::Delete { key, .. }
-                | Mutation::Increment { key, .. } => keys.push(key),
-                Mutation::Batch { changes } => keys.extend(changes.into_iter().filter_map(deleted)),
-                Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => {
-                    keys.extend(part.writes.into_iter().filter_map(deleted));
-                    keys.extend(part.checks.into_iter().filter_map(|(_, check)| match check {
-                        Check::Revision { key, .. } => Some(key),
-                        Check::Range { .. } => None,
-                    }));
-                }
-            }
-        }
-    }
-    Ok(keys)
 }
 
 fn deleted(change: Change<&[u8]>) -> Option<&[u8]> {

@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{Instrument, trace_span};
 
-use super::apply::Entry;
+use super::elapsed::{Stamp, Stamper};
+use super::entry::Entry;
 use super::log_time::Calendar;
 use crate::raft::{Group, Reply};
 use crate::types::level::{self, FeatureLevel};
@@ -62,12 +63,15 @@ struct Gathered {
     answers: Vec<oneshot::Sender<Result<Outcome>>>,
     held: Vec<Held>,
     bytes: usize,
+    /// Whether a command needs elapsed time.
+    timed: bool,
 }
 
 impl Gathered {
     fn add(&mut self, place: &Place) {
         let Some(Waiting { command, answer, held }) = place.lock().take() else { return };
         self.bytes += command.mutation.weight();
+        self.timed |= command.mutation.is_timed();
         self.commands.push(command);
         self.answers.push(answer);
         self.held.push(held);
@@ -85,10 +89,10 @@ pub(super) struct Proposer {
 }
 
 impl Proposer {
-    pub(super) fn start(group: Group, calendar: Calendar) -> Proposer {
+    pub(super) fn start(group: Group, calendar: Calendar, stamper: Stamper) -> Proposer {
         let (queue, waiting) = mpsc::channel(QUEUE);
         let level = Arc::<AtomicU8>::default();
-        tokio::spawn(run(group, calendar, level.clone(), waiting));
+        tokio::spawn(run(group, calendar, stamper, level.clone(), waiting));
         Proposer { queue, level }
     }
 
@@ -147,6 +151,7 @@ impl Proposer {
 async fn run(
     group: Group,
     mut calendar: Calendar,
+    stamper: Stamper,
     level: Arc<AtomicU8>,
     mut waiting: mpsc::Receiver<Place>,
 ) {
@@ -162,7 +167,8 @@ async fn run(
                 window = if gathered.full() { WINDOW } else { 1 };
                 if !gathered.commands.is_empty() {
                     let level = level.load(Ordering::Relaxed);
-                    let entry = propose(group.clone(), level, calendar.now_ms(), gathered).boxed();
+                    let stamp = gathered.timed.then(|| stamper.stamp(group.leads_in().unwrap_or(0)));
+                    let entry = propose(group.clone(), level, calendar.now_ms(), stamp, gathered).boxed();
                     let leader = group.clone();
                     under_way.push(settle(group.lease(), move || leader.has_lease(), entry));
                 }
@@ -202,9 +208,17 @@ fn gather(first: &Place, waiting: &mut mpsc::Receiver<Place>) -> Gathered {
     gathered
 }
 
-async fn propose(group: Group, level: FeatureLevel, time_ms: u64, gathered: Gathered) {
+async fn propose(
+    group: Group,
+    level: FeatureLevel,
+    time_ms: u64,
+    stamp: Option<Stamp>,
+    gathered: Gathered,
+) {
+    // Timed commands are admitted only after the cluster has reached this level.
+    let level = if stamp.is_some() { level.max(level::COORDINATION) } else { level };
     let Gathered { commands, answers, held, .. } = gathered;
-    let proposed = match (Entry { level, time_ms, commands }).encode() {
+    let proposed = match (Entry { level, time_ms, commands, stamp }).encode() {
         Ok(payload) => {
             let commands = answers.len();
             let entry = trace_span!(target: "stages", parent: None, "entry", commands);

@@ -107,8 +107,9 @@ async fn who_gives_up_takes_back_what_was_not_proposed_and_only_that() {
         Ok(())
     }));
     let replica = leading(engine.clone(), seam.clone()).await;
+    let stamper = Stamper::new(Default::default(), &seam, replica.id());
     let calendar = Calendar::new(LogTime::default(), seam.clock);
-    let proposer = Arc::new(Proposer::start(replica.group().clone(), calendar));
+    let proposer = Arc::new(Proposer::start(replica.group().clone(), calendar, stamper));
     // Set up and applied; from here on the engine stands still.
     proposer.propose(command(1), Box::new(())).await.unwrap();
     let before = replica.group().weight().entries;

@@ -10,6 +10,8 @@ use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
 use super::apply::{Partition, parse_stored};
+use super::elapsed::Stamper;
+use super::expiry::{Sweeper, Waiters};
 use super::lease::Lease;
 use super::log_time::Calendar;
 use super::propose::Proposer;
@@ -17,6 +19,7 @@ use super::read_index::Barrier;
 use super::readers::{ReadPools, Readers};
 use super::transactions::{Locks, Reservations, TURN_WAIT};
 use super::view::{Moment, Span, Value};
+use super::watch::Feed;
 use crate::engine::{Engine, Family, keys};
 use crate::raft::{Group, GroupOptions, LogStore, Staging};
 use crate::rpc::Pool;
@@ -65,9 +68,12 @@ pub struct Replica {
     pub(super) seam: Seam,
     barrier: Barrier,
     lease: Lease,
-    engine: Arc<dyn Engine>,
+    pub(super) engine: Arc<dyn Engine>,
     stopped: AtomicBool,
-    readers: Readers,
+    pub(super) readers: Readers,
+    pub(super) sweeper: Sweeper,
+    pub(super) waiters: Waiters,
+    pub(super) feed: Feed,
 }
 
 impl Replica {
@@ -85,7 +91,9 @@ impl Replica {
             options.reads.apply,
         );
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
-        let locks = apply.locks.clone();
+        let (locks, feed) = (apply.locks.clone(), apply.journal.feed.clone());
+        let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
+        let sweeper = Sweeper::new(&apply.expiry, stamper.clone());
         let group = Group::start(GroupOptions {
             tag: Tag { group: GroupId::Partition(partition), replica: options.replica },
             log: options.log,
@@ -97,7 +105,7 @@ impl Replica {
         })
         .await?;
         let lease = Lease::new(group.clone(), options.seam.clone());
-        let proposer = Proposer::start(group.clone(), calendar);
+        let proposer = Proposer::start(group.clone(), calendar, stamper);
         let barrier = Barrier::new(group.clone(), options.pool.clone());
         let stopped = AtomicBool::new(false);
         Ok(Replica {
@@ -112,6 +120,9 @@ impl Replica {
             engine,
             stopped,
             readers: options.reads.gets,
+            sweeper,
+            waiters: Waiters::default(),
+            feed,
         })
     }
 
@@ -148,13 +159,31 @@ impl Replica {
     /// # Errors
     /// `Unavailable` if it does not lead; as [`Group::read_index`].
     pub async fn read_index(&self) -> Result<u64> {
-        if !self.group.leads() {
-            return Err(Error::new(Kind::Unavailable, "the replica is not the leader")
-                .with("partition", self.partition));
-        }
+        self.term()?;
         let index = self.barrier.pass().await?;
         self.group.tell(index);
         Ok(index)
+    }
+
+    /// The term in which this replica leads, as far as it knows.
+    ///
+    /// # Errors
+    /// `Unavailable` if it does not lead.
+    pub fn term(&self) -> Result<u64> {
+        self.group.leads_in().ok_or_else(|| self.not_the_leader())
+    }
+
+    pub(super) fn not_the_leader(&self) -> Error {
+        Error::new(Kind::Unavailable, "the replica is not the leader")
+            .with("partition", self.partition)
+    }
+
+    /// Waits until everything that was committed before the call is applied here.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn catch_up(&self) -> Result<()> {
+        self.look(Consistency::Linearizable, || Ok(())).await.map(drop)
     }
 
     /// The value of a key with its revision, and how it was read: as wanted, or better. A replica that does
@@ -318,6 +347,7 @@ impl Replica {
     /// Stops the replica.
     pub async fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
+        self.end_polls();
         self.group.stop().await;
     }
 }

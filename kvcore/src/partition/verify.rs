@@ -3,9 +3,12 @@
 use crate::engine::{Family, View, keys};
 use crate::types::{Error, GroupId, Kind, PartitionId, Result, Revision};
 
-use super::apply::{Entry, Header, parse_stored};
+use super::apply::{Header, parse_stored};
+use super::entry::Entry;
 use super::sessions::Sessions;
 use super::transactions::{self, Locks};
+use super::watch::{self, Feed, Journal};
+use super::{expiry, records};
 
 /// How many pairs are read at once.
 const PAGE: usize = 1024;
@@ -34,6 +37,14 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
     let mut sessions = Sessions::new(group, usize::MAX);
     sessions.load(view)?;
     transactions::apply::load(&Locks::default(), view, group)?;
+    expiry::apply::State::default().load(view, group)?;
+    records::each(view, keys::expiry_range(group), usize::MAX, &mut |item| {
+        records::decode::<expiry::apply::Record>(&item.value).map(drop)
+    })?;
+    Journal::new(group, Feed::default()).load(view, header.revision)?;
+    records::each(view, keys::journal_from(group, 0), usize::MAX, &mut |item| {
+        watch::apply::changes(&item.value).map(drop)
+    })?;
     let mut tally =
         Tally { sessions: sessions.len(), revision: header.revision, ..Tally::default() };
     let mut range = keys::data_range(group);

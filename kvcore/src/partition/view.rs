@@ -5,6 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::apply::{REVISION, parse_stored};
+use super::expiry::apply::{Expires, Record};
+use super::records;
 use super::replica::Replica;
 use crate::engine::{Family, Item, Measure, Page, View, keys};
 use crate::types::{Error, GroupId, Kind, Result, Revision};
@@ -66,6 +68,20 @@ impl Moment {
         let key = keys::data(self.group(), key);
         let stored = self.view.get(Family::Data, &key);
         self.replica.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))
+    }
+
+    /// The revision of a key, and when it expires.
+    ///
+    /// # Errors
+    /// As [`get`](Moment::get).
+    pub fn expiry(&self, key: &[u8]) -> Result<Option<(Revision, Option<Expires>)>> {
+        let Some((_, revision)) = self.get(key)? else { return Ok(None) };
+        let stored = self.view.get(Family::Meta, &keys::expiry(self.group(), key));
+        let record: Record = self.replica.sound(stored.and_then(records::decode_or_default))?;
+        Ok(Some((
+            revision,
+            record.into_iter().find(|(of, _)| *of == revision).map(|entry| entry.1),
+        )))
     }
 
     /// A page of what lies in a range, and whether there is more behind it.

@@ -9,6 +9,7 @@ use tracing::{Instrument, trace_span};
 
 use super::replica::Replica;
 use super::transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
+use crate::types::coordination::Coordination;
 use crate::types::transaction::{AttemptId, Priority};
 use crate::types::{Command, Mutation, Outcome, Result};
 
@@ -89,6 +90,16 @@ impl Replica {
             self.reservations.release(priority);
         }
         Ok(outcome)
+    }
+
+    /// Proposes a command that needs no session. A refusal by the partition is returned as an outcome.
+    ///
+    /// # Errors
+    /// As [`try_write`](Replica::try_write).
+    pub async fn submit(&self, command: Coordination) -> Result<Outcome> {
+        self.proposer
+            .submit(Command::without_session(Mutation::Coordinate(command)), Box::new(()))
+            .await
     }
 
     /// Whether a mutation conflicts with a lock or an older reservation, or finds the lock table full.

@@ -38,7 +38,7 @@ pub type Reply<T> = BoxFuture<'static, Result<T>>;
 
 /// Answers plain calls. Each future is dropped when its caller has gone, so it must be safe to drop at any await;
 /// a stream is not asked for more than the caller takes.
-pub trait Front: Send + Sync + 'static {
+pub trait Front: CoordinationFront {
     /// Whether the node serves, now and as it changes.
     fn serves(&self) -> watch::Receiver<bool>;
 
@@ -96,4 +96,51 @@ pub trait Front: Send + Sync + 'static {
 
     /// What is asked of the cluster as a whole, as over a link.
     fn ask(&self, request: request::Body, call: Call) -> Answer;
+}
+
+/// Answers the calls of the `Coordination` service, on the same terms as [`Front`].
+pub trait CoordinationFront: Send + Sync + 'static {
+    /// Streams changes.
+    fn watch(
+        &self,
+        request: message::WatchRequest,
+        call: Call,
+    ) -> Reply<BoxStream<'static, Result<message::WatchResponse>>>;
+
+    /// Commits writes with expiries and a fence.
+    fn write(&self, request: message::WriteRequest, call: Call) -> Reply<message::CommitResponse>;
+
+    /// The remaining time of a key.
+    fn get_ttl(&self, request: message::GetTtlRequest, call: Call) -> Reply<message::KeyTtl>;
+
+    /// Restarts or removes the TTL of a key.
+    fn set_ttl(
+        &self,
+        request: message::SetTtlRequest,
+        call: Call,
+    ) -> Reply<message::SetTtlResponse>;
+
+    /// Creates a lease.
+    fn grant_lease(
+        &self,
+        request: message::GrantLeaseRequest,
+        call: Call,
+    ) -> Reply<message::LeaseResponse>;
+
+    /// Restarts the TTL of a lease.
+    fn renew_lease(
+        &self,
+        request: message::LeaseRequest,
+        call: Call,
+    ) -> Reply<message::LeaseResponse>;
+
+    /// Ends a lease.
+    fn revoke_lease(
+        &self,
+        request: message::LeaseRequest,
+        call: Call,
+    ) -> Reply<message::RevokeLeaseResponse>;
+
+    /// Acquires a lock.
+    fn lock(&self, request: message::LockRequest, call: Call) -> Reply<message::LockResponse>;
 }

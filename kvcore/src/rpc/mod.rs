@@ -48,7 +48,7 @@ pub mod message;
 mod pool;
 mod security;
 
-pub use gateway::{Call, Front, Reply};
+pub use gateway::{Call, CoordinationFront, Front, Reply};
 pub use handler::{Answer, Caller, Handler, Origin};
 pub use http::Monitored;
 pub use link::handshake::{Identity, Probed};

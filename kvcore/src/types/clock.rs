@@ -19,6 +19,12 @@ pub trait Clock: Send + Sync + Debug {
 
     /// Milliseconds since 1970-01-01 UTC as the machine believes it; may jump either way.
     fn wall_ms(&self) -> u64;
+
+    /// Identifies the origin of [`monotonic`](Clock::monotonic), if known: readings of different processes can be compared
+    /// if this is equal.
+    fn boot(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// Where chance comes from.

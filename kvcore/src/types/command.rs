@@ -1,11 +1,15 @@
 //! The write commands that a partition applies, and their outcomes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::coordination::Coordination;
 use super::error::{Error, Kind};
+use super::expiry::{Expiries, lease_ended};
 use super::ids::{PartitionId, Revision, SessionId};
-use super::transaction::{Access, AttemptId, Check, Part, Priority, Step, Votes};
+use super::transaction::{Access, AttemptId, Check, LEASE_CHECK, Part, Priority, Step, Votes};
 
 /// Bytes that have most of a message for themselves.
 const LARGE: usize = 128 * 1024;
@@ -97,6 +101,8 @@ pub enum Mutation<B = Bytes> {
         /// Independent steps.
         steps: Vec<Step>,
     },
+    /// A command of feature level 4.
+    Coordinate(Coordination<B>),
 }
 
 impl Mutation {
@@ -113,7 +119,7 @@ impl Mutation {
             }
             Mutation::Batch { changes } => Mutation::Batch { changes: detached(changes) },
             Mutation::Increment { key, by } => Mutation::Increment { key: copied(&key), by },
-            Mutation::Commit { part: Part { mut checks, writes }, votes, priority } => {
+            Mutation::Commit { part: Part { mut checks, writes, expiries }, votes, priority } => {
                 for (_, check) in &mut checks {
                     *check = match &*check {
                         Check::Revision { key, revision } => {
@@ -125,13 +131,13 @@ impl Mutation {
                     };
                 }
                 Mutation::Commit {
-                    part: Part { checks, writes: detached(writes) },
+                    part: Part { checks, writes: detached(writes), expiries },
                     votes,
                     priority,
                 }
             }
             // Decoding has copied these.
-            Mutation::Prepare { .. } | Mutation::Complete { .. } => self,
+            Mutation::Prepare { .. } | Mutation::Complete { .. } | Mutation::Coordinate(_) => self,
         }
     }
 }
@@ -155,8 +161,10 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             _ => (&[][..], None),
         };
         let written = self.key().into_iter().chain(changes.iter().map(Change::key));
+        let coordinated = if let Mutation::Coordinate(it) = self { it.access() } else { None };
         written
             .map(|key| Access::Write(key.as_ref()))
+            .chain(coordinated)
             .chain(part.into_iter().flat_map(Part::accesses))
     }
 
@@ -169,8 +177,24 @@ impl<B: AsRef<[u8]>> Mutation<B> {
                 Some(Votes::Prepared { results, .. }) => !results.is_empty(),
                 Some(Votes::CheckFailed { .. }) => true,
             },
+            Mutation::Coordinate(command) => command.has_session(),
             _ => true,
         }
+    }
+
+    /// The expiries of its writes, if any has one.
+    pub fn expiries(&self) -> Option<&Expiries> {
+        match self {
+            Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => {
+                Some(&part.expiries).filter(|expiries| !expiries.is_empty())
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether it needs feature level 4, and elapsed time in its log entry.
+    pub fn is_timed(&self) -> bool {
+        matches!(self, Mutation::Coordinate(_)) || self.expiries().is_some()
     }
 
     /// What revision the key must have, if that is asked for.
@@ -193,6 +217,7 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             Mutation::Batch { changes } => changes.iter().map(Change::weight).sum(),
             Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => 64 + part.weight(),
             Mutation::Complete { steps } => 32 * steps.len(),
+            Mutation::Coordinate(command) => command.weight(),
         }
     }
 }
@@ -297,6 +322,22 @@ pub enum Outcome {
         /// The attempt, the participant that asked, and whether it must apply its writes.
         decisions: Vec<(AttemptId, PartitionId, bool)>,
     },
+    /// Whether the key or subscription existed.
+    Found(bool),
+    /// The lease is alive.
+    Leased {
+        /// Its TTL.
+        ttl: Duration,
+    },
+    /// The partition has no room for another lease.
+    TooManyLeases,
+    /// Keys that were due have been deleted.
+    Expired {
+        /// How many.
+        deleted: u32,
+        /// Whether a candidate was locked or not due.
+        skipped: bool,
+    },
 }
 
 /// The result of one write of a batch or transaction. Unlike [`Outcome`] it cannot nest, so corrupt bytes cannot
@@ -336,7 +377,16 @@ impl Outcome {
     pub fn into_result(self) -> Result<Outcome, Error> {
         let invalid = |message| Err(Error::new(Kind::InvalidArgument, message));
         let (code, revision) = match self {
+            Outcome::Refused { code, .. } if code == Kind::NotFound.code() => {
+                return Err(lease_ended());
+            }
             Outcome::Refused { code, revision } => (code, revision),
+            Outcome::CheckFailed { check: LEASE_CHECK, .. } => return Err(lease_ended()),
+            Outcome::TooManyLeases => {
+                let message =
+                    "the partition has too many leases; share a lease among keys, or use TTLs";
+                return Err(Error::new(Kind::TooLarge, message));
+            }
             Outcome::CheckFailed { check, revision } => {
                 return Err(Error::check_failed(check, revision));
             }

@@ -29,6 +29,12 @@ pub enum Bug {
     LostDecision,
     /// Reads do not wait for write locks.
     IgnoredLock,
+    /// A watch skips a change after a failed poll.
+    DroppedEvent,
+    /// Elapsed time follows the wall clock.
+    EarlyExpiry,
+    /// Writes ignore their fence.
+    UncheckedFence,
 }
 
 /// Whether that bug is planted.

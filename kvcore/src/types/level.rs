@@ -16,8 +16,11 @@ pub const ACCESS_CONTROL: FeatureLevel = 2;
 /// Partitions log transactions and increments.
 pub const TRANSACTIONS: FeatureLevel = 3;
 
+/// Partitions log TTLs, leases and subscriptions, and journal changes for watches.
+pub const COORDINATION: FeatureLevel = 4;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = TRANSACTIONS;
+pub const SUPPORTED: FeatureLevel = COORDINATION;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

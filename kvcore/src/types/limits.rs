@@ -1,10 +1,14 @@
 //! Size and count limits. Exceeding one returns a typed error that names it.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::command::Change;
 use super::error::{Error, Kind, Result};
+use super::expiry::{Expiry, check_ttl};
 use super::transaction::{Check, Part};
+use super::watch::Filter;
 
 /// Maximum key size in bytes. A key has at least one byte.
 pub const KEY_BYTES: usize = 16 * 1024;
@@ -22,6 +26,18 @@ pub const TRANSACTION_RANGES: usize = 256;
 pub const TRANSACTION_RANGE_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum bytes of prepared transactions per partition, plus one transaction. Further ones wait.
 pub const PREPARED_BYTES: usize = 16 * 1024 * 1024;
+/// The longest TTL: 100 years.
+pub const LONGEST_TTL: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// The shortest TTL of a lease or a lock.
+pub const LEAST_RENEWED_TTL: Duration = Duration::from_millis(100);
+/// Maximum leases per partition. Not configurable, because all replicas must apply the same limit.
+pub const LEASES_PER_PARTITION: usize = 64 * 1024;
+/// Maximum bytes of watched keys and prefixes per partition, counting 128 more for each.
+pub const SUBSCRIPTION_BYTES: usize = 8 * 1024 * 1024;
+/// Maximum open watches per client.
+pub const WATCHES: usize = 64 * 1024;
+/// Maximum keys and prefixes that one poll for changes names.
+pub const POLL_FILTERS: usize = 256;
 /// Maximum response size of a multi-key read, in bytes.
 pub const ANSWER_BYTES: usize = 256 * 1024 * 1024;
 /// Maximum size of a scan page in bytes, unless its first pair alone is larger.
@@ -150,6 +166,11 @@ impl Limits {
         too_large("prefix is too large", prefix.len(), self.key_bytes)
     }
 
+    /// Checks the key or prefix of a watch.
+    pub(crate) fn check_filter(&self, filter: &Filter) -> Result<()> {
+        if filter.exact { self.check_key(&filter.key) } else { self.check_prefix(&filter.key) }
+    }
+
     /// Checks the bounds of a range. The bound just after a key has one byte more than the key.
     pub(crate) fn check_range(&self, start: &[u8], end: Option<&[u8]>) -> Result<()> {
         let bytes = start.len().max(end.map_or(0, <[u8]>::len));
@@ -171,7 +192,20 @@ impl Limits {
         check_transaction_ranges(ranges)?;
         check_transaction_reads(part.checks.len() - ranges, 0)?;
         check_transaction_writes(part.writes.len(), part.weight())?;
+        for (index, expiry) in part.expiries.iter().enumerate() {
+            check_expiry(expiry, matches!(part.writes.get(index), Some(Change::Put { .. })))?;
+        }
         self.check_changes(&part.writes)
+    }
+}
+
+/// Checks the expiry of a put, or else of a delete.
+pub(crate) fn check_expiry(expiry: Expiry, put: bool) -> Result<()> {
+    match expiry {
+        Expiry::Never => Ok(()),
+        _ if !put => Err(Error::new(Kind::InvalidArgument, "only a put can have a ttl or a lease")),
+        Expiry::After(ttl) => check_ttl(ttl),
+        Expiry::Lease(_) => Ok(()),
     }
 }
 

@@ -3,6 +3,7 @@
 //! - [`ids`] and [`token`]: identifiers and the token space.
 //! - [`command`] and [`consistency`]: writes and read consistency levels.
 //! - [`transaction`]: checks, and the steps of two-phase commit.
+//! - [`expiry`], [`watch`] and [`coordination`]: TTLs, leases, fences, watch filters, and their commands.
 //! - [`error`]: the error type.
 //! - [`config`], [`limits`], [`budget`] and `level`: options, limits, memory quotas and feature
 //!   levels.
@@ -20,7 +21,9 @@ pub mod command;
 pub mod condvar;
 pub mod config;
 pub mod consistency;
+pub mod coordination;
 pub mod error;
+pub mod expiry;
 pub mod ids;
 mod injected_bugs;
 pub mod level;
@@ -29,6 +32,7 @@ pub(crate) mod log_limit;
 pub(crate) mod os;
 pub mod token;
 pub mod transaction;
+pub mod watch;
 
 pub use budget::{Budget, Room};
 pub use clock::{Clock, Entropy, Seam};

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Change, Written};
+use super::expiry::Expiries;
 use super::ids::{PartitionId, Revision};
 use super::token::Token;
 
@@ -105,6 +106,9 @@ pub struct Part<B = Bytes> {
     pub checks: Vec<(u32, Check<B>)>,
     /// Applied in this order.
     pub writes: Vec<Change<B>>,
+    /// The TTLs and leases of the writes. A log entry has them in its trailer.
+    #[serde(skip)]
+    pub expiries: Expiries,
 }
 
 impl<B: AsRef<[u8]>> Part<B> {
@@ -140,15 +144,16 @@ impl<B: AsRef<[u8]>> Part<B> {
 impl Part {
     /// A whole transaction.
     pub fn new(checks: impl IntoIterator<Item = Check>, writes: Vec<Change>) -> Part {
-        Part { checks: (0..).zip(checks).collect(), writes }
+        Part { checks: (0..).zip(checks).collect(), writes, expiries: Expiries::default() }
     }
 
     /// The part of each partition that is involved. A range involves all of them.
     pub fn split(&self, partitions: u16) -> BTreeMap<PartitionId, Part> {
         let mut parts = BTreeMap::<PartitionId, Part>::new();
-        for write in &self.writes {
-            let partition = Token::of(write.key()).partition(partitions);
-            parts.entry(partition).or_default().writes.push(write.clone());
+        for (index, write) in self.writes.iter().enumerate() {
+            let part = parts.entry(Token::of(write.key()).partition(partitions)).or_default();
+            part.expiries.set(part.writes.len(), self.expiries.of(index));
+            part.writes.push(write.clone());
         }
         for numbered in &self.checks {
             let involved = match &numbered.1 {
@@ -193,6 +198,9 @@ impl Priority {
         Priority { began_ms: 0, ..self }
     }
 }
+
+/// The index of the implicit check that the leases of a transaction's writes are alive.
+pub(crate) const LEASE_CHECK: u32 = u32::MAX;
 
 /// What the other partitions of a transaction have answered.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

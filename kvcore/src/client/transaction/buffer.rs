@@ -7,6 +7,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::types::expiry::Expiry;
 use crate::types::transaction::{Check, Part, within};
 use crate::types::{Change, Result, Revision, limits};
 
@@ -23,6 +24,8 @@ pub(super) struct Buffer {
     pub(super) ranges: Vec<Range>,
     /// `None` deletes.
     writes: BTreeMap<Bytes, Option<Bytes>>,
+    /// Those of the writes that have one.
+    expiries: BTreeMap<Bytes, Expiry>,
     /// Bytes of the keys and values in `reads`, and the weight of `writes`.
     pub(super) read_bytes: usize,
     write_bytes: usize,
@@ -93,7 +96,7 @@ impl Buffer {
         in_range(&self.writes, range).filter(|(_, value)| value.is_none()).count()
     }
 
-    pub(super) fn write(&mut self, key: Bytes, value: Option<Bytes>) -> Result<()> {
+    pub(super) fn write(&mut self, key: Bytes, value: Option<Bytes>, expiry: Expiry) -> Result<()> {
         let weight = |value: &Option<Bytes>| change(&key, value.as_ref()).weight();
         let replaced = self.writes.get(&key).map(weight);
         let bytes = self.write_bytes - replaced.unwrap_or(0) + weight(&value);
@@ -102,6 +105,10 @@ impl Buffer {
             bytes,
         )?;
         self.write_bytes = bytes;
+        match expiry {
+            Expiry::Never => self.expiries.remove(&key),
+            _ => self.expiries.insert(key.clone(), expiry),
+        };
         self.writes.insert(key, value);
         Ok(())
     }
@@ -114,7 +121,9 @@ impl Buffer {
         let ranges =
             self.ranges.iter().map(|(start, end)| Check::range(start.clone(), end.clone()));
         let writes = self.writes.iter().map(|(key, value)| change(key, value.as_ref()));
-        Part::new(keys.chain(ranges), writes.collect())
+        let expiries =
+            self.writes.keys().map(|key| self.expiries.get(key).copied().unwrap_or_default());
+        Part { expiries: expiries.collect(), ..Part::new(keys.chain(ranges), writes.collect()) }
     }
 }
 

@@ -14,15 +14,15 @@ const SHOWN: usize = 64;
 
 /// An operation's place among contending ones.
 #[derive(Clone, Copy)]
-pub(super) struct Turn {
-    pub(super) priority: Priority,
+pub(in crate::client) struct Turn {
+    pub(in crate::client) priority: Priority,
     /// From this time on it no longer waits for reservations, so that they cannot block it until its timeout.
     pub(super) exempt_at: Instant,
 }
 
 impl Client {
     /// The turn of an operation that begins now.
-    pub(super) fn turn(&self, timeout: Duration) -> Turn {
+    pub(in crate::client) fn turn(&self, timeout: Duration) -> Turn {
         let (began_ms, nonce) = (self.seam.clock.wall_ms(), self.seam.entropy.next_u64());
         Turn {
             priority: Priority { began_ms, nonce },
@@ -108,7 +108,7 @@ impl Client {
 }
 
 /// The error of a call that cannot have written. `Timeout` would say that it may have.
-pub(super) fn nothing_applied(error: Error) -> Error {
+pub(in crate::client) fn nothing_applied(error: Error) -> Error {
     match error.kind() {
         Kind::Timeout => error.into_kind(Kind::Unavailable),
         _ => error,

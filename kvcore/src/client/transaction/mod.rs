@@ -7,7 +7,7 @@
 //! which lets large and slow transactions finish among small ones.
 
 mod buffer;
-mod commit;
+pub(super) mod commit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,11 +20,13 @@ use tokio::time::Instant;
 
 use self::buffer::{Buffer, Range, Read};
 use self::commit::{Turn, naming, nothing_applied};
+use super::expiry::fenced;
 use super::operations::Client;
 use super::retry::LONGEST;
 use super::scan::{Query, Scan, just_behind};
 use crate::rpc::convert;
 use crate::rpc::message::{self, executed};
+use crate::types::expiry::{Expiry, Fence};
 use crate::types::transaction::{Check, Part};
 use crate::types::{Error, Freshness, Kind, PartitionId, Result, limits};
 
@@ -62,6 +64,7 @@ pub struct Transaction {
 #[derive(Default)]
 struct State {
     buffer: Buffer,
+    fences: Vec<Fence>,
     /// A write that was refused. The others must not commit without it.
     refused: Option<Error>,
 }
@@ -212,11 +215,34 @@ impl Transaction {
     /// # Errors
     /// `Closed`; `InvalidArgument` and `TooLarge`, which also fail the commit.
     pub fn write(&self, key: Bytes, value: Option<Bytes>) -> Result<()> {
+        self.write_with(key, value, Expiry::Never)
+    }
+
+    /// Makes the commit depend on a lock.
+    ///
+    /// # Errors
+    /// `Closed`.
+    pub fn fence(&self, fence: Fence) -> Result<()> {
+        let mut state = self.state.lock();
+        let fences = &mut state.as_mut().ok_or_else(ended)?.fences;
+        // One more than the limit makes the commit fail.
+        if !fences.contains(&fence) && fences.len() <= limits::READ_KEYS {
+            fences.push(fence);
+        }
+        Ok(())
+    }
+
+    /// As [`write`](Transaction::write), with an expiry.
+    ///
+    /// # Errors
+    /// As [`write`](Transaction::write).
+    pub fn write_with(&self, key: Bytes, value: Option<Bytes>, expiry: Expiry) -> Result<()> {
         let (mut state, limits) = (self.state.lock(), &self.client.limits);
         let state = state.as_mut().ok_or_else(ended)?;
         (limits.check_key(&key))
             .and_then(|()| limits.check_value(value.as_deref().unwrap_or_default()))
-            .and_then(|()| state.buffer.write(key, value))
+            .and_then(|()| limits::check_expiry(expiry, value.is_some()))
+            .and_then(|()| state.buffer.write(key, value, expiry))
             .inspect_err(|error| {
                 state.refused.get_or_insert_with(|| error.again());
             })
@@ -242,11 +268,13 @@ impl Transaction {
     ) -> impl Future<Output = Result<Option<Transaction>>> + use<> {
         let (state, mut this) = (self.state.lock().take(), self.clone());
         async move {
-            let State { buffer, refused } = state.ok_or_else(ended)?;
+            let State { buffer, fences, refused } = state.ok_or_else(ended)?;
             let (part, took) = (buffer.part(), this.begun.elapsed());
             let finished = match refused {
                 Some(refused) if commit => this.validate(&buffer, &part).await.and(Err(refused)),
-                _ if commit && !part.writes.is_empty() => this.commit(part.clone()).await,
+                _ if commit && !(part.writes.is_empty() && fences.is_empty()) => {
+                    fenced(part.clone(), &fences, |part| this.commit(part)).await
+                }
                 _ => this.validate(&buffer, &part).await,
             };
             let finished = match finished {
@@ -279,7 +307,7 @@ impl Transaction {
         // A revision never recurs, so an unchanged one held all along. An absent key may have existed in between.
         let present = buffer.ranges.is_empty() && buffer.reads.values().all(Option::is_some);
         if !present || buffer.read_bytes > REREAD_BYTES {
-            return self.commit(Part { checks: part.checks.clone(), writes: Vec::new() }).await;
+            return self.commit(Part { checks: part.checks.clone(), ..Part::default() }).await;
         }
         let again = self.read(&Vec::from_iter(buffer.reads.keys().cloned())).await?;
         for ((index, check), read) in part.checks.iter().zip(again) {

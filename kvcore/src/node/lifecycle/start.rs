@@ -25,6 +25,7 @@ use crate::node::health::{check_quorum, disk_monitor, failover, liveness, report
 use crate::node::host::Host;
 use crate::node::rebalance::{catch_up, executor, scheduler};
 use crate::node::replicas::{log_compaction, quiescence, reconciler};
+use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::transactions::resolver;
 use crate::node::storage::Storage;
@@ -125,6 +126,7 @@ impl Node {
         tasks.spawn(catch_up::run(core.clone()));
         tasks.spawn(access::run(core.clone()));
         tasks.spawn(resolver::run(core.clone()));
+        tasks.spawn(sweeper::run(core.clone()));
         tasks.spawn(report::run(core.clone()));
         tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()));
         tasks.spawn(incarnation::run(core.clone()));
@@ -191,6 +193,7 @@ impl Node {
         handlers.0.set_ready(false);
         core.outbox.drain().await;
         tasks.shutdown().await;
+        sweeper::before_stop(&core).await;
         executor::hand_over_all(&core).await;
         handlers.0.close();
         // The links before the replicas, so that nothing is asked of a replica that is stopping.
@@ -282,6 +285,7 @@ impl Ground {
             }
             node.serve(&place, keeper).await?;
             readiness::started(&node.core, &place, resumed, deadline).await?;
+            sweeper::after_start(&node.core).await;
             let mut readiness = Readiness::new(
                 node.core.clone(),
                 node.handlers.0.clone(),
@@ -444,6 +448,8 @@ impl Ground {
             vitals: Mutex::default(),
             sizes: Mutex::default(),
             policy_confirmed: Mutex::default(),
+            keys_expired: Default::default(),
+            leases_expired: Default::default(),
             elections_won: 0.into(),
             stopping: AtomicBool::new(false),
             departed: watch::Sender::new(None),

@@ -8,12 +8,13 @@ use prometheus::{
 };
 use tokio::time::Instant;
 
+use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::request::Body;
 use crate::types::Kind;
 use crate::types::log_limit::LogLimit;
 
-const OPERATIONS: [&str; 13] = [
+const OPERATIONS: [&str; 18] = [
     "get",
     "put",
     "batch",
@@ -24,6 +25,11 @@ const OPERATIONS: [&str; 13] = [
     "increment",
     "count",
     "reserve",
+    "watch",
+    "ttl",
+    "set_ttl",
+    "lease",
+    "lock",
     "routes",
     "status",
     "admin",
@@ -117,7 +123,14 @@ impl Requests {
             Body::Execute(execute) => match &execute.operation {
                 Some(Operation::Batch(batch)) => batch.changes.len(),
                 Some(Operation::GetMany(many)) => many.keys.len(),
-                Some(Operation::Commit(commit)) => commit.checks.len() + commit.writes.len(),
+                Some(Operation::Commit(commit) | Operation::CommitExpiring(commit)) => {
+                    commit.checks.len() + commit.writes.len()
+                }
+                Some(Operation::Coordinate(coordinate)) => match &coordinate.step {
+                    Some(Step::ReadTtls(read)) => read.keys.len(),
+                    Some(Step::Acquire(_) | Step::SetTtl(_)) => 1,
+                    _ => 0,
+                },
                 Some(Operation::Scan(_) | Operation::Reserve(_)) => 0,
                 _ => 1,
             },
@@ -158,7 +171,9 @@ impl Drop for InFlight {
         {
             errors.inc();
         }
+        // A request for a lock is meant to wait.
         if took >= SLOW
+            && series.operation != "lock"
             && let Some(suppressed) = all.slow.admit(all.created.elapsed())
         {
             let (duration_ms, outcome) =

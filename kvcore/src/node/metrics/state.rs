@@ -7,6 +7,7 @@ use prometheus::{Counter, Gauge, Opts, Registry, Result};
 use crate::node::admin::status;
 use crate::node::context::Core;
 use crate::node::health::report;
+use crate::partition::Replica;
 use crate::raft::Group;
 
 /// Samples the node. Blocks.
@@ -39,6 +40,11 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     let (expiry, ca_expiry) = tls.map(|tls| tls.expiry()).unwrap_or_default();
     let count = |number: usize| Some(number as u64);
     let reachable = core.reachable().iter().filter(|node| state.members.contains_key(node)).count();
+    let replicas = core.host.replicas();
+    let sum = |of: &dyn Fn(&Replica) -> u64| Some(replicas.iter().map(|replica| of(replica)).sum());
+    let led = |of: &dyn Fn(&Replica) -> usize| {
+        sum(&|replica| if replica.group().leads() { of(replica) as u64 } else { 0 })
+    };
     #[rustfmt::skip]
     let table = [
         ("members", count(state.members.len()), "Members of the cluster."),
@@ -58,6 +64,13 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("transactions_prepared", count(core.host.replicas().iter().map(|replica| replica.prepared_transactions()).sum()), "Transactions that hold locks, summed over this node's replicas."),
         ("transaction_lock_waits_total", Some(core.outbox.contended.load(Ordering::Relaxed)), "Times that a commit coordinated here waited for other transactions."),
         ("transaction_recoveries_total", Some(core.outbox.recoveries.load(Ordering::Relaxed)), "Times that a leader here acted on a transaction that was unfinished for 250 ms."),
+        ("keys_expired_total", Some(core.keys_expired.load(Ordering::Relaxed)), "Keys that leaders here have deleted because their TTL or lease was over."),
+        ("leases", led(&Replica::leases), "Leases in the partitions that this node leads."),
+        ("leases_expired_total", Some(core.leases_expired.load(Ordering::Relaxed)), "Leases that leaders here have ended because they were not renewed."),
+        ("lock_waiters", led(&Replica::lock_waiters), "Requests that wait here for a lock or an election."),
+        ("watch_subscriptions", led(&|replica| replica.watch_counts().0), "Keys and prefixes whose changes are journaled, summed over the partitions that this node leads."),
+        ("watch_polls", led(&|replica| replica.watch_counts().1), "Requests that wait here for changes. Each serves up to 256 watches."),
+        ("watch_journal_bytes", sum(&|replica| replica.watch_counts().2), "Size of the history kept for watches in this node's replicas."),
         ("snapshot_received_bytes_total", Some(status.snapshot_bytes_received), "Bytes of snapshots received."),
         ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas; on disk, of what has been flushed."),
         ("wal_bytes", core.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),

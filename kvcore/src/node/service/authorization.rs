@@ -8,9 +8,11 @@ use crate::metadata::{Rights, State};
 use crate::node::admin::access;
 use crate::node::context::Core;
 use crate::rpc::convert;
+use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
+use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::request::Body;
-use crate::rpc::message::{Commit, Execute};
+use crate::rpc::message::{Commit, Coordinate, Execute};
 use crate::types::access::{Permission, Principal, ROOT_USER};
 use crate::types::transaction::Access;
 use crate::types::{Error, Kind, Result};
@@ -44,6 +46,24 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
         Body::Execute(Execute { operation: Some(Operation::Participate(_)), .. }) => {
             (Class::Node, "transaction")
         }
+        Body::Execute(Execute {
+            operation: Some(Operation::Coordinate(Coordinate { step: Some(step) })),
+            ..
+        }) => match step {
+            Step::Acquire(_) => (Class::User, "lock"),
+            Step::SetTtl(_) => (Class::User, "set_ttl"),
+            Step::ReadTtls(_) => (Class::User, "ttl"),
+            Step::Subscribe(_) => (Class::User, "watch"),
+            Step::Poll(_) => (Class::User, "poll"),
+            Step::Lease(call) => match call.action {
+                Some(Action::GrantMs(_) | Action::Renew(_) | Action::Revoke(_)) | None => {
+                    (Class::User, "lease")
+                }
+                Some(Action::Attach(_) | Action::Release(_) | Action::Describe(_)) => {
+                    (Class::Node, "lease")
+                }
+            },
+        },
         Body::Execute(execute) => (
             Class::User,
             match &execute.operation {
@@ -55,9 +75,9 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
                 Some(Operation::Delete(_)) => "delete",
                 Some(Operation::Batch(_)) => "batch",
                 Some(Operation::Increment(_)) => "increment",
-                Some(Operation::Commit(_)) => "commit",
+                Some(Operation::Commit(_) | Operation::CommitExpiring(_)) => "commit",
                 Some(Operation::Reserve(_)) => "reserve",
-                Some(Operation::Participate(_)) | None => "unknown",
+                Some(Operation::Participate(_) | Operation::Coordinate(_)) | None => "unknown",
             },
         ),
         Body::Route(_) => (Class::User, "routes"),
@@ -147,10 +167,21 @@ fn check(rights: &Rights<'_>, request: &Body) -> Result<()> {
             covered(Permission::Read, &increment.key)?;
             covered(Permission::Write, &increment.key)
         }
-        Some(Operation::Commit(commit)) => transaction(commit),
+        Some(Operation::Commit(commit) | Operation::CommitExpiring(commit)) => transaction(commit),
+        Some(Operation::Coordinate(Coordinate { step: Some(step) })) => match step {
+            Step::Acquire(acquire) => covered(Permission::Read, &acquire.key)
+                .and_then(|()| covered(Permission::Write, &acquire.key))
+                .map_err(|error| Error::new(Kind::PermissionDenied, "a lock needs read and write permission on `_locks/NAME`, and an election on `_elections/NAME`").because(error)),
+            Step::SetTtl(set) => covered(Permission::Write, &set.key),
+            Step::ReadTtls(read) => read.keys.iter().try_for_each(|key| covered(Permission::Read, key)),
+            // A lease is for writers. Its random id keeps other users from it.
+            Step::Lease(_) => covered(Permission::Write, rights.prefixes(Permission::Write).next().unwrap_or_default()),
+            Step::Subscribe(subscribe) => subscribe.filter.iter().try_for_each(|filter| covered(Permission::Read, &filter.key)),
+            Step::Poll(poll) => poll.filters.iter().try_for_each(|filter| covered(Permission::Read, &filter.key)),
+        },
         Some(Operation::Reserve(reserve)) => reserve.commit.iter().try_for_each(transaction),
         Some(Operation::Participate(_)) => Err(node_only()),
-        None => {
+        Some(Operation::Coordinate(Coordinate { step: None })) | None => {
             Err(Error::new(Kind::Unsupported, "this node does not know the operation; upgrade it"))
         }
     }

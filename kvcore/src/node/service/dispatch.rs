@@ -243,9 +243,17 @@ impl Handler for Handlers {
             .then(|| {
                 AdminAction::begin(user_name(&core.state(), &origin.principal), origin.ip, &request)
             });
+        // A poll may wait for longer than its user keeps the permission.
+        let recheck = (operation == "poll" && !origin.principal.may_be_node())
+            .then(|| (core.clone(), origin.principal.clone(), request.clone()));
         let mut answer = self
             .dispatch(core, &mut timer, caller, request, timeout)
             .unwrap_or_else(|error| failed(self.refuse(origin.ip, operation, error)));
+        if let Some((core, principal, mut request)) = recheck {
+            answer = answer
+                .map(move |reply| authorize(&core, &principal, &mut request).and(reply))
+                .boxed();
+        }
         if let Some(action) = action {
             answer = answer.inspect(|result| action.finish(result.as_ref().err())).boxed();
         }

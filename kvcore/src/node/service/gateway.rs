@@ -37,7 +37,7 @@ pub(crate) struct Front {
     client: Client,
     /// Puts are batched per user, because a batch is authorized as a whole.
     users: Mutex<HashMap<Origin, Client>>,
-    handler: Arc<Handlers>,
+    pub(super) handler: Arc<Handlers>,
     budget: Budget,
     scans: Arc<Semaphore>,
     serves: watch::Receiver<bool>,
@@ -64,7 +64,7 @@ impl Front {
     }
 
     /// The client that writes on a caller's behalf.
-    fn writer(&self, origin: &Origin) -> Client {
+    pub(super) fn writer(&self, origin: &Origin) -> Client {
         if origin.principal.may_be_node() {
             return self.client.clone();
         }
@@ -216,7 +216,7 @@ fn change(change: message::BatchChange) -> Change {
     message::Change { key: change.key, value: change.value }.into()
 }
 
-fn write_result(outcome: Result<Outcome>) -> message::BatchResult {
+pub(super) fn write_result(outcome: Result<Outcome>) -> message::BatchResult {
     let result = match outcome {
         Ok(Outcome::Put { revision }) => {
             batch_result::Result::Put(message::PutResponse { revision })
@@ -230,7 +230,7 @@ fn write_result(outcome: Result<Outcome>) -> message::BatchResult {
     message::BatchResult { result: Some(result) }
 }
 
-fn attempt(attempt: message::Attempt) -> Attempt {
+pub(super) fn attempt(attempt: message::Attempt) -> Attempt {
     Attempt {
         session: SessionId(attempt.session),
         sequence: attempt.sequence,

@@ -7,16 +7,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::transactions::requests::{require_transactions, transact};
+use super::coordination;
+use super::transactions::requests::{require_level, transact};
 use crate::node::context::Core;
 use crate::partition::{Moment, Replica, Span, Value};
 use crate::placement::Assignment;
 use crate::rpc::convert;
+use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, execute, executed, reply, request};
 use crate::types::transaction::{Access, Part};
 use crate::types::{
-    Command, Consistency, Error, Freshness, Kind, Limits, NodeId, PartitionId, Result, Room, Token,
-    limits,
+    Command, Consistency, Error, Freshness, Kind, Limits, Mutation, NodeId, PartitionId, Result,
+    Room, Token, level, limits,
 };
 
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
@@ -42,9 +44,11 @@ pub(crate) fn weight(execute: &message::Execute) -> usize {
         Some(execute::Operation::Increment(increment)) => increment.key.len(),
         Some(
             execute::Operation::Commit(commit)
+            | execute::Operation::CommitExpiring(commit)
             | execute::Operation::Reserve(message::Reserve { commit: Some(commit), .. }),
         ) => convert::part_of(commit).map_or(0, |part| part.weight()),
         Some(execute::Operation::Participate(step)) => step.mutation.len(),
+        Some(execute::Operation::Coordinate(coordinate)) => prost::Message::encoded_len(coordinate),
         _ => 0,
     }
 }
@@ -72,6 +76,9 @@ fn freshness(execute: &message::Execute) -> Result<Option<Freshness>> {
         Some(execute::Operation::Get(get)) => (get.consistency, get.nearest),
         Some(execute::Operation::GetMany(many)) => (many.consistency, many.nearest),
         Some(execute::Operation::Scan(scan)) => (scan.consistency, scan.nearest),
+        Some(execute::Operation::Coordinate(message::Coordinate {
+            step: Some(Step::ReadTtls(read)),
+        })) => (read.consistency, read.nearest),
         _ => return Ok(None),
     };
     Ok(Some(Freshness { consistency: Consistency::from_number(number)?, nearest }))
@@ -115,7 +122,10 @@ fn partition_of(
             limits.check_key(&increment.key)?;
             Ok(of(&increment.key))
         }
-        Some(execute::Operation::Commit(commit)) => {
+        Some(execute::Operation::Coordinate(coordinate)) => {
+            coordination::partition_of(limits, partitions, coordinate)
+        }
+        Some(execute::Operation::Commit(commit) | execute::Operation::CommitExpiring(commit)) => {
             let part = convert::part_of(commit)?;
             limits.check_transaction(&part)?;
             if part.accesses().next().is_none() {
@@ -283,7 +293,7 @@ fn choose(
 /// Writes, as the leader.
 async fn write(
     core: &Core,
-    replica: &Replica,
+    replica: &Arc<Replica>,
     execute: message::Execute,
     room: Room,
     timeout: Duration,
@@ -292,13 +302,17 @@ async fn write(
     let removes = match &execute.operation {
         Some(
             execute::Operation::Commit(_)
+            | execute::Operation::CommitExpiring(_)
             | execute::Operation::Reserve(_)
             | execute::Operation::Participate(_),
         ) => {
             return Box::pin(transact(core, replica, execute, room, timeout)).await;
         }
+        Some(execute::Operation::Coordinate(_)) => {
+            return Box::pin(coordination::serve(core, replica, execute, room, timeout)).await;
+        }
         Some(execute::Operation::Increment(_)) => {
-            Box::pin(require_transactions(core, replica, "increment")).await?;
+            Box::pin(require_level(core, replica, level::TRANSACTIONS, "increment")).await?;
             false
         }
         Some(execute::Operation::Delete(_)) => true,
@@ -312,7 +326,12 @@ async fn write(
     let held = Box::new((room, admitted));
     let mut command = Command::try_from(execute)?;
     command.mutation = command.mutation.detached();
-    let outcome = replica.write_in_turn(command, held, timeout).await?;
+    let outcome = match command.mutation {
+        Mutation::Delete { if_revision: Some(_), .. } => {
+            Box::pin(replica.release(command, held, timeout)).await?
+        }
+        _ => replica.write_in_turn(command, held, timeout).await?,
+    };
     convert::executed(outcome, core.state().epoch())
 }
 
@@ -380,6 +399,9 @@ async fn find(
                 skipped: skipped as u32,
             }))
         }
+        Some(execute::Operation::Coordinate(message::Coordinate {
+            step: Some(Step::ReadTtls(read)),
+        })) => Box::pin(coordination::read_ttls(core, replica, read.keys.clone(), wanted)).await,
         _ => Err(Error::internal("the operation is not a read")),
     }
 }
@@ -408,7 +430,7 @@ fn values(moment: &Moment, keys: &[bytes::Bytes], how: Consistency) -> Result<Ve
 
 /// A read that came upon damage, or that the disk refused: the replica stops, and another one leads, if
 /// there is one.
-fn damaged(core: &Core, replica: &Replica, error: Error) -> Error {
+pub(super) fn damaged(core: &Core, replica: &Replica, error: Error) -> Error {
     if error.kind() != Kind::Corruption && !error.is_unreadable() {
         return error;
     }

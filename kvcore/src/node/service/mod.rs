@@ -8,6 +8,7 @@
 
 mod audit;
 mod authorization;
+pub(super) mod coordination;
 pub(super) mod dispatch;
 pub(super) mod gateway;
 mod join;

@@ -95,13 +95,15 @@ impl Partition {
             Some(Votes::Prepared { attempt, .. }) if attempt.index < self.locks.table().floor => {
                 return Ok(Outcome::Contended);
             }
+            _ if !self.expiry.allows(part) => return Ok(Outcome::Contended),
             _ => {}
         }
         if let Some(failed) = self.failed_check(part, batch)? {
             return Ok(failed);
         }
         let (first_revision, own) = self.assign_revisions(&part.writes, batch)?;
-        self.install(&part.writes, first_revision, batch);
+        self.install(&part.writes, first_revision, batch)?;
+        self.set_expiries(part, first_revision, batch)?;
         let Some(Votes::Prepared { attempt, writers, results }) = votes else {
             return Ok(Outcome::Committed { nonce: 0, results: own });
         };
@@ -123,13 +125,14 @@ impl Partition {
         part: &Part<&[u8]>,
         batch: &mut Batch,
     ) -> Result<Outcome> {
-        if self.locks.is_full() || self.locks.table().knows(attempt) {
+        if self.locks.is_full() || self.locks.table().knows(attempt) || !self.expiry.allows(part) {
             return Ok(Outcome::Contended);
         }
         if let Some(failed) = self.failed_check(part, batch)? {
             return Ok(failed);
         }
         let (first_revision, results) = self.assign_revisions(&part.writes, batch)?;
+        self.set_expiries(part, first_revision, batch)?;
         let record = Record::Prepared { attempt, first_revision, part: part.clone() }.encode()?;
         batch.put(Family::Meta, keys::prepared(self.group, attempt), &record);
         let (footprint, record) = (locked(part).collect(), record.into_boxed_slice().into());
@@ -174,7 +177,7 @@ impl Partition {
         let Some(record) = self.locks.table().release(attempt) else { return Ok(()) };
         batch.delete(Family::Meta, keys::prepared(self.group, attempt));
         if commit && let Record::Prepared { first_revision, part, .. } = Record::decode(&record)? {
-            self.install(&part.writes, first_revision, batch);
+            self.install(&part.writes, first_revision, batch)?;
         }
         Ok(())
     }
@@ -201,13 +204,22 @@ impl Partition {
         Ok((first, results))
     }
 
-    fn install(&self, writes: &[Change<&[u8]>], first_revision: Revision, batch: &mut Batch) {
+    fn install(
+        &mut self,
+        writes: &[Change<&[u8]>],
+        first_revision: Revision,
+        batch: &mut Batch,
+    ) -> Result<()> {
         for (write, revision) in writes.iter().zip(first_revision..) {
             match write {
                 Change::Put { key, value } => self.store(key, value, revision, batch),
-                Change::Delete { key } => batch.delete(Family::Data, keys::data(self.group, key)),
+                // Deleting an absent key is no change for a watch.
+                Change::Delete { key }
+                    if self.journal.watches(key) && self.stored(key, batch)?.revision == 0 => {}
+                Change::Delete { key } => self.remove(key, revision, batch)?,
             }
         }
+        Ok(())
     }
 
     fn failed_check(&mut self, part: &Part<&[u8]>, batch: &Batch) -> Result<Option<Outcome>> {

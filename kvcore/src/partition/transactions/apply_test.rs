@@ -3,7 +3,8 @@ use std::sync::Arc;
 use super::*;
 use crate::engine::{Engine, MemoryEngine};
 use crate::partition::ReadPools;
-use crate::partition::apply::{Entry, parse_stored};
+use crate::partition::apply::parse_stored;
+use crate::partition::entry::Entry;
 use crate::raft::{Apply, Reply};
 use crate::types::level::TRANSACTIONS;
 use crate::types::{Command, Mutation, SessionId};
@@ -42,7 +43,8 @@ impl Fixture {
             let (session, sequence) = (SessionId(1), self.sequence);
             Command { session, sequence, lowest_unanswered: 1, not_after_ms: 1000, mutation }
         });
-        let entry = Entry { level: TRANSACTIONS, time_ms: 1, commands: commands.collect() };
+        let entry =
+            Entry { stamp: None, level: TRANSACTIONS, time_ms: 1, commands: commands.collect() };
         self.index += 1;
         let at = Position { term: 1, index: self.index };
         match self.partition.apply(at, &entry.encode().unwrap(), batch).unwrap() {

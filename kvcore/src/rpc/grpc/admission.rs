@@ -90,7 +90,9 @@ impl Service<http::Request<Body>> for Gate {
 
 /// Whether it is a plain call to a service of ours: one request, counted and answered in time.
 fn is_ours(path: &str) -> bool {
-    ["/distkv.v1.Kv/", "/distkv.v1.Cluster/"].iter().any(|service| path.starts_with(service))
+    ["/distkv.v1.Kv/", "/distkv.v1.Coordination/", "/distkv.v1.Cluster/"]
+        .iter()
+        .any(|service| path.starts_with(service))
 }
 
 /// Gives the bytes of a link the room that its packets have; of any other answer, nothing.

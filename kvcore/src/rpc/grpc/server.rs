@@ -25,6 +25,7 @@ use super::{HTTP_FRAME, Incoming, Outgoing, PACKET};
 use crate::rpc::gateway::Front;
 use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::message::cluster_server::ClusterServer;
+use crate::rpc::message::coordination_server::CoordinationServer;
 use crate::rpc::message::kv_server::KvServer;
 use crate::rpc::message::peer_server::{Peer, PeerServer};
 use crate::rpc::message::{DESCRIPTORS, Packet};
@@ -65,9 +66,13 @@ pub(in crate::rpc) async fn serve(
         let kv = KvServer::new(plain.clone())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
             .max_encoding_message_size(PACKET);
+        let coordination = CoordinationServer::new(plain.clone())
+            .max_decoding_message_size(limits::MESSAGE_BYTES)
+            .max_encoding_message_size(PACKET);
         let health = health.max_decoding_message_size(QUESTION);
         routes = routes
             .add_service(InterceptedService::new(kv, visit))
+            .add_service(InterceptedService::new(coordination, visit))
             .add_service(InterceptedService::new(ClusterServer::new(plain), visit))
             .add_service(InterceptedService::new(health, visit_health));
         // Clients ask in either of two versions.
@@ -120,7 +125,7 @@ async fn report(reporter: HealthReporter, mut serves: watch::Receiver<bool>) -> 
             true => ServingStatus::Serving,
             false => ServingStatus::NotServing,
         };
-        for service in ["", "distkv.v1.Kv", "distkv.v1.Cluster"] {
+        for service in ["", "distkv.v1.Kv", "distkv.v1.Coordination", "distkv.v1.Cluster"] {
             reporter.set_service_status(service, status).await;
         }
         if serves.changed().await.is_err() {

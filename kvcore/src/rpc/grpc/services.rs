@@ -1,4 +1,4 @@
-//! The public gRPC services, `Kv` and `Cluster`. Every call must have passed admission control.
+//! The public gRPC services, `Kv`, `Coordination` and `Cluster`. Every call must have passed admission control.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 use super::status::status;
 use crate::rpc::gateway::{Call, Front};
 use crate::rpc::message::cluster_server::Cluster;
+use crate::rpc::message::coordination_server::Coordination;
 use crate::rpc::message::kv_server::Kv;
 use crate::rpc::message::{self, request};
 use crate::types::{Error, Result};
@@ -112,6 +113,76 @@ impl Kv for Plain {
         let (request, call) = opened(request)?;
         let pages = self.0.scan(request, call);
         Ok(Response::new(pages.map(|page| page.map_err(|error| status(&error))).boxed()))
+    }
+}
+
+#[tonic::async_trait]
+impl Coordination for Plain {
+    type WatchStream = BoxStream<'static, Result<message::WatchResponse, Status>>;
+
+    async fn watch(
+        &self,
+        request: Request<message::WatchRequest>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let (request, call) = opened(request)?;
+        let responses = self.0.watch(request, call).await;
+        answer(responses.map(|all| all.map(|next| next.map_err(|error| status(&error))).boxed()))
+    }
+
+    async fn write(
+        &self,
+        request: Request<message::WriteRequest>,
+    ) -> Result<Response<message::CommitResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.write(request, call).await)
+    }
+
+    async fn get_ttl(
+        &self,
+        request: Request<message::GetTtlRequest>,
+    ) -> Result<Response<message::KeyTtl>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.get_ttl(request, call).await)
+    }
+
+    async fn set_ttl(
+        &self,
+        request: Request<message::SetTtlRequest>,
+    ) -> Result<Response<message::SetTtlResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.set_ttl(request, call).await)
+    }
+
+    async fn grant_lease(
+        &self,
+        request: Request<message::GrantLeaseRequest>,
+    ) -> Result<Response<message::LeaseResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.grant_lease(request, call).await)
+    }
+
+    async fn renew_lease(
+        &self,
+        request: Request<message::LeaseRequest>,
+    ) -> Result<Response<message::LeaseResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.renew_lease(request, call).await)
+    }
+
+    async fn revoke_lease(
+        &self,
+        request: Request<message::LeaseRequest>,
+    ) -> Result<Response<message::RevokeLeaseResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.revoke_lease(request, call).await)
+    }
+
+    async fn lock(
+        &self,
+        request: Request<message::LockRequest>,
+    ) -> Result<Response<message::LockResponse>, Status> {
+        let (request, call) = opened(request)?;
+        answer(self.0.lock(request, call).await)
     }
 }
 

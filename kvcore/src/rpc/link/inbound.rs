@@ -13,7 +13,7 @@ use super::activity::Active;
 use super::{LONGEST_WAIT, Link};
 use crate::rpc::convert;
 use crate::rpc::handler::{Caller, Handler, answer};
-use crate::rpc::message::{Execute, Request, execute, request};
+use crate::rpc::message::{Coordinate, Execute, Request, coordinate, execute, request};
 use crate::types::{Budget, Error, Kind, Result, Room};
 
 /// Requests of each class that one link may have handled at once.
@@ -25,11 +25,13 @@ const OVERHEAD: usize = 4096;
 ///
 /// What replicas say to each other is counted apart from all else: requests of clients wait for
 /// commits, commits wait for replicas, and so the former must never use up the room of the latter. Large answers
-/// are apart as well: who asks for much and reads slowly keeps nobody from writing.
+/// are apart as well: who asks for much and reads slowly keeps nobody from writing. So are requests that wait for a change
+/// or a lock, which must not keep out the writes that they wait for.
 #[derive(Clone)]
 pub(crate) struct Budgets {
     replicas: Budget,
     others: Budget,
+    waiting: Budget,
     answers: Budget,
 }
 
@@ -39,6 +41,7 @@ impl Budgets {
         Budgets {
             replicas: Budget::new(bytes),
             others: Budget::new(bytes),
+            waiting: Budget::new(bytes),
             answers: Budget::new(bytes),
         }
     }
@@ -100,6 +103,7 @@ pub(crate) struct Serving {
     budgets: Budgets,
     replicas: Arc<Semaphore>,
     others: Arc<Semaphore>,
+    waiting: Arc<Semaphore>,
     tasks: JoinSet<()>,
     /// The tasks by their calls; of those that are done some may be left.
     running: HashMap<u64, AbortHandle>,
@@ -120,6 +124,7 @@ impl Serving {
             budgets,
             replicas: Arc::new(Semaphore::new(REQUESTS)),
             others: Arc::new(Semaphore::new(REQUESTS)),
+            waiting: Arc::new(Semaphore::new(REQUESTS)),
             tasks: JoinSet::new(),
             running: HashMap::new(),
         }
@@ -182,6 +187,13 @@ impl Serving {
             | request::Body::ReadIndex(_)
             | request::Body::Quiesce(_)
             | request::Body::HandOver(_) => (&self.replicas, &self.budgets.replicas),
+            request::Body::Execute(Execute {
+                operation:
+                    Some(execute::Operation::Coordinate(Coordinate {
+                        step: Some(coordinate::Step::Poll(_) | coordinate::Step::Acquire(_)),
+                    })),
+                ..
+            }) => (&self.waiting, &self.budgets.waiting),
             _ => (&self.others, &self.budgets.others),
         };
         let request = Arc::clone(requests).try_acquire_owned().map_err(|_| {
@@ -215,6 +227,11 @@ fn changes(body: &request::Body) -> bool {
     };
     !matches!(
         operation,
-        execute::Operation::Get(_) | execute::Operation::GetMany(_) | execute::Operation::Scan(_)
+        execute::Operation::Get(_)
+            | execute::Operation::GetMany(_)
+            | execute::Operation::Scan(_)
+            | execute::Operation::Coordinate(Coordinate {
+                step: Some(coordinate::Step::Poll(_) | coordinate::Step::ReadTtls(_)),
+            })
     )
 }

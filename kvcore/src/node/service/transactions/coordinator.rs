@@ -14,10 +14,11 @@ use tokio::time::Instant;
 use super::requests::admit_part;
 use super::{participant, trace_step};
 use crate::node::context::Core;
-use crate::partition::{Coordinating, Replica, TURN_WAIT};
+use crate::node::service::coordination::leases;
+use crate::partition::{Attaching, Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
 use crate::types::command::Written;
-use crate::types::transaction::{AttemptId, Part, Priority, Step, Votes};
+use crate::types::transaction::{AttemptId, LEASE_CHECK, Part, Priority, Step, Votes};
 use crate::types::{
     Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room, Token, limits,
 };
@@ -46,6 +47,8 @@ struct Coordinator<'a> {
     placement: Vec<PartitionId>,
     priority: Priority,
     held: Arc<(Room, Option<Room>)>,
+    /// Announces the current attempt's writes under leases.
+    attaching: Arc<Vec<Attaching>>,
     deadline: Instant,
     /// The partitions at which an attempt met a lock or a reservation.
     contended: BTreeSet<PartitionId>,
@@ -80,6 +83,7 @@ pub(super) async fn commit(
         command,
         others,
         placement,
+        attaching: Arc::default(),
         // Early enough to report that a vote is missing, which means that nothing was applied.
         deadline: begun + timeout.mul_f32(0.9),
         contended: BTreeSet::new(),
@@ -108,6 +112,24 @@ impl Coordinator<'_> {
     }
 
     async fn attempt(&mut self) -> Result<Outcome> {
+        let left = self.left();
+        if let Mutation::Commit { part, .. } = &mut self.command.mutation
+            && !part.expiries.is_empty()
+        {
+            let attach = leases::attach(self.core, self.replica, &mut part.expiries);
+            let attached = tokio::time::timeout(left, attach)
+                .await
+                .unwrap_or_else(|_| Err(Error::new(Kind::Timeout, "timed out checking a lease")));
+            match attached.map_err(not_applied)? {
+                Some(guards) => self.attaching = Arc::new(guards),
+                // An earlier try of this commit may have applied, so the session must be asked.
+                None => {
+                    return self
+                        .decide(Some(Votes::CheckFailed { check: LEASE_CHECK, revision: None }))
+                        .await;
+                }
+            }
+        }
         if self.others.is_empty() {
             return self.decide(None).await;
         }
@@ -215,7 +237,7 @@ impl Coordinator<'_> {
             }
             *votes = with.map(Box::new);
         }
-        let held = Box::new(self.held.clone());
+        let held = Box::new((self.held.clone(), self.attaching.clone()));
         let outcome = self.replica.try_write(command, self.priority, held).await?;
         if outcome == Outcome::Contended {
             self.contended.insert(self.replica.partition());

@@ -9,15 +9,17 @@ use super::requests::admit_part;
 use super::trace_step;
 use crate::node::context::Core;
 use crate::node::outbox;
+use crate::node::service::coordination::leases;
 use crate::node::service::kv;
 use crate::partition::Replica;
+use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
 use crate::types::level::TRANSACTIONS;
-use crate::types::transaction::{Priority, Step};
+use crate::types::transaction::{LEASE_CHECK, Priority, Step};
 use crate::types::{Budget, Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
 
 /// Runs an operation at a partition's leader, once. Boxed, because the coordinator itself runs inside `kv::run`.
-pub(super) fn send(
+pub(in crate::node::service) fn send(
     core: &Core,
     operation: execute::Operation,
     timeout: Duration,
@@ -27,7 +29,7 @@ pub(super) fn send(
         // The request that caused this one is already counted in the node's budget.
         let run = kv::run(core, execute, Budget::new(0).take(0)?, timeout);
         tokio::time::timeout(timeout, run).await.unwrap_or_else(|_| {
-            Err(Error::new(Kind::Timeout, "timed out waiting for a partition of the transaction"))
+            Err(Error::new(Kind::Timeout, "timed out waiting for another partition"))
         })
     }
     .boxed()
@@ -45,6 +47,7 @@ pub(super) async fn ask(
         partition: partition.0.into(),
         mutation: postcard::to_stdvec(mutation).map_err(malformed)?.into(),
         priority: priority.map(Into::into),
+        expiries: mutation.expiries().map(convert::expiries_to_wire).unwrap_or_default(),
     };
     match send(core, execute::Operation::Participate(request), timeout).await?.result {
         Some(executed::Result::Participated(outcome)) => {
@@ -63,11 +66,17 @@ pub(super) async fn serve(
 ) -> Result<executed::Result> {
     let mut mutation: Mutation = postcard::from_bytes(&request.mutation).map_err(malformed)?;
     drop(request.mutation);
+    let mut attaching = Vec::new();
     let (admitted, received, applied) = match &mut mutation {
         Mutation::Prepare { part, .. } => {
             let (partitions, here) = (core.state().partitions()?, replica.partition());
+            part.expiries = convert::expiries(&request.expiries);
             core.config.limits.check_transaction(part)?;
             kv::named(partitions, here.0.into(), kv::keys(part))?;
+            match leases::attach(core, replica, &mut part.expiries).await? {
+                Some(guards) => attaching = guards,
+                None => return reply(&Outcome::CheckFailed { check: LEASE_CHECK, revision: None }),
+            }
             (admit_part(core, part)?, "prepare_received", "prepare_applied")
         }
         // Always admitted, because it releases locks.
@@ -93,7 +102,7 @@ pub(super) async fn serve(
     replica.raise_level(TRANSACTIONS);
     let priority = request.priority.map_or_else(|| replica.new_priority(), Into::into);
     trace_step(received);
-    let held = Box::new((room, admitted));
+    let held = Box::new((room, admitted, attaching));
     let outcome = replica.try_write(Command::without_session(mutation), priority, held).await?;
     trace_step(applied);
     reply(&outcome)

@@ -34,8 +34,13 @@ pub(in crate::node::service) async fn transact(
             ))
         }
         _ => {
-            require_transactions(core, replica, "a transaction").await?;
             let mut command = Command::try_from(execute)?;
+            match command.mutation.expiries() {
+                None => require_level(core, replica, level::TRANSACTIONS, "a transaction").await?,
+                Some(_) => {
+                    require_level(core, replica, level::COORDINATION, "a ttl or lease").await?
+                }
+            }
             command.mutation = command.mutation.detached();
             let outcome = coordinator::commit(core, replica, command, room, timeout).await?;
             return convert::executed(outcome, core.state().epoch());
@@ -44,19 +49,20 @@ pub(in crate::node::service) async fn transact(
     Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
 }
 
-/// Checks that the cluster has reached the feature level of transactions.
-pub(in crate::node::service) async fn require_transactions(
+/// Checks that the cluster has reached a feature level.
+pub(in crate::node::service) async fn require_level(
     core: &Core,
     replica: &Replica,
+    needed: level::FeatureLevel,
     feature: &str,
 ) -> Result<()> {
-    if core.state().level < level::TRANSACTIONS {
+    if core.state().level < needed {
         // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
         drop(access::sync(core).await);
     }
     let current = core.state().level;
     replica.raise_level(current);
-    level::require(current, level::TRANSACTIONS, feature)
+    level::require(current, needed, feature)
 }
 
 /// Admits a partition's part of a transaction, which may add to the state.
@@ -66,6 +72,8 @@ pub(super) fn admit_part(core: &Core, part: &Part) -> Result<Option<Room>> {
     if removes {
         Ok(None)
     } else {
-        core.storage.admit(part.weight() + (1 + part.writes.len()) * RECORD)
+        core.storage.admit(
+            part.weight() + (1 + part.writes.len() + 2 * part.expiries.iter().count()) * RECORD,
+        )
     }
 }

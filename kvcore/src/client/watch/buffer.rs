@@ -1,0 +1,357 @@
+//! One watch's undelivered events, and how far it has fetched and taken each partition's journal.
+//!
+//! An initial listing stands for all changes up to the revisions noted when the watch was opened. Pairs with later
+//! revisions are left out of it, and changes with earlier ones are left out of the events, so nothing arrives twice.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::cursor::{Cursor, Origin};
+use crate::client::scan::Pair;
+use crate::types::watch::{Filter, Journaled};
+use crate::types::{Error, Kind, Result, Revision, Token};
+
+/// A watch takes no further changes above this many buffered bytes.
+const BUFFER_BYTES: usize = 1024 * 1024;
+/// What a change counts besides its key and value.
+const OVERHEAD: usize = 128;
+
+/// A change to a watched key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Event {
+    /// The key.
+    pub key: Bytes,
+    /// Its new value; `None` if it was deleted or has expired.
+    pub value: Option<Bytes>,
+    /// The revision of the change. It grows with each change of the key.
+    pub revision: Revision,
+    /// Whether this is no change, but the marker that the watcher has caught up with the state at the start.
+    pub synced: bool,
+    /// The cursor before its page, and its own slot and position if it is from a journal.
+    cursor: Cursor,
+    at: Option<(usize, u64)>,
+}
+
+impl Event {
+    /// Resumes the watch after this event, in any process.
+    pub fn cursor(&self) -> String {
+        let positions =
+            self.cursor.positions.iter().enumerate().map(|(slot, position)| match self.at {
+                Some((own, position)) if own == slot => position,
+                _ => *position,
+            });
+        Cursor { positions: positions.collect(), ..self.cursor.clone() }.to_text()
+    }
+}
+
+pub(super) fn history_lost() -> Error {
+    Error::new(
+        Kind::NotFound,
+        "the watch's history is no longer available, so changes were missed; watch again with `initial` and no cursor",
+    )
+}
+
+/// The changes of one poll that match one filter. Watches of that filter share it.
+pub(super) struct Page {
+    changes: Vec<Journaled>,
+    bytes: usize,
+    /// The bytes of all pages of the client.
+    total: Arc<AtomicUsize>,
+}
+
+impl Page {
+    pub(super) fn new(changes: Vec<Journaled>, total: &Arc<AtomicUsize>) -> Page {
+        let size =
+            |it: &Journaled| OVERHEAD + it.key.len() + it.value.as_ref().map_or(0, Bytes::len);
+        let bytes = changes.iter().map(size).sum();
+        total.fetch_add(bytes, Ordering::Relaxed);
+        Page { changes, bytes, total: total.clone() }
+    }
+}
+
+impl Drop for Page {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+/// A page in a watch's queue. `next` is the index of a change that the watch wants.
+struct Queued {
+    slot: usize,
+    page: Arc<Page>,
+    next: usize,
+    cursor: Option<Cursor>,
+}
+
+/// A watch's progress in one partition.
+#[derive(Clone, Copy)]
+struct Slot {
+    fetched: u64,
+    taken: u64,
+    /// Its pages in the queue.
+    queued: usize,
+}
+
+impl Slot {
+    fn position(&self) -> u64 {
+        if self.queued == 0 { self.fetched } else { self.taken }
+    }
+}
+
+/// The state of the marker that the watcher has caught up.
+enum Marker {
+    NotWanted,
+    AwaitsTargets,
+    /// Due when these positions are reached.
+    At(Vec<u64>),
+}
+
+struct State {
+    origin: Arc<Origin>,
+    slots: Vec<Slot>,
+    queue: VecDeque<Queued>,
+    bytes: usize,
+    /// Set when the buffer is full, until half of it is taken.
+    paused: bool,
+    listing: Option<Bytes>,
+    listed: VecDeque<Pair>,
+    marker: Marker,
+    error: Option<Error>,
+}
+
+impl State {
+    fn cursor(&self) -> Cursor {
+        let positions = self.slots.iter().map(Slot::position).collect();
+        Cursor { origin: self.origin.clone(), positions, listing: self.listing.clone() }
+    }
+
+    /// The revision up to which the listing stands for a partition's changes.
+    fn listed_revision(&self, slot: usize) -> Revision {
+        self.origin.listed.get(slot).copied().unwrap_or(0)
+    }
+
+    fn marker_is_due(&self) -> bool {
+        matches!(&self.marker, Marker::At(targets) if self.slots.iter().zip(targets).all(|(slot, target)| slot.position() >= *target))
+    }
+
+    fn has_event(&self) -> bool {
+        !self.listed.is_empty()
+            || self.listing.is_none() && (!self.queue.is_empty() || self.marker_is_due())
+    }
+
+    fn pop_change(&mut self) -> Option<Event> {
+        let cursor = self.queue.front()?.cursor.clone().unwrap_or_else(|| self.cursor());
+        let listed = self.listed_revision(self.queue.front()?.slot);
+        let front = self.queue.front_mut()?;
+        let (slot, mut rest) = (front.slot, front.page.changes.iter().skip(front.next));
+        let Journaled { position, revision, key, value } = rest.next()?.clone();
+        let progress = self.slots.get_mut(slot)?;
+        progress.taken = position;
+        match rest.position(|change| change.revision > listed) {
+            Some(skipped) => {
+                front.next += 1 + skipped;
+                front.cursor.get_or_insert_with(|| cursor.clone());
+            }
+            None => {
+                self.bytes -= front.page.bytes;
+                progress.queued -= 1;
+                self.queue.pop_front();
+            }
+        }
+        Some(Event { key, value, revision, synced: false, cursor, at: Some((slot, position)) })
+    }
+}
+
+/// What a watch wants from a partition.
+pub(super) struct Want {
+    pub(super) after: u64,
+    /// Whether it waits for the position to advance, even without changes.
+    pub(super) urgent: bool,
+}
+
+/// The buffer of one watch. A slot is an index into the partitions that its filter concerns.
+pub(super) struct Buffer {
+    pub(super) filter: Filter,
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+impl Buffer {
+    pub(super) fn new(filter: Filter, cursor: Cursor, mark_synced: bool) -> Buffer {
+        let slots = cursor.positions.iter().map(|at| Slot { fetched: *at, taken: *at, queued: 0 });
+        let state = State {
+            slots: slots.collect(),
+            origin: cursor.origin,
+            queue: VecDeque::new(),
+            bytes: 0,
+            paused: false,
+            listing: cursor.listing,
+            listed: VecDeque::new(),
+            marker: if mark_synced { Marker::AwaitsTargets } else { Marker::NotWanted },
+            error: None,
+        };
+        Buffer { filter, state: Mutex::new(state), changed: Notify::new() }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state.lock());
+        self.changed.notify_waiters();
+    }
+
+    async fn until(&self, condition: fn(&State) -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if condition(&self.state.lock()) {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    pub(super) async fn ready(&self) {
+        self.until(|state| state.has_event() || state.error.is_some()).await;
+    }
+
+    pub(super) async fn ended(&self) {
+        self.until(|state| state.error.is_some()).await;
+    }
+
+    pub(super) fn cursor(&self) -> Cursor {
+        self.state.lock().cursor()
+    }
+
+    /// Takes the next event, and says whether that has made room to fetch again.
+    pub(super) fn pop(&self) -> Result<(Option<Event>, bool)> {
+        let mut state = self.state.lock();
+        if !state.has_event() {
+            return state.error.as_ref().map_or(Ok((None, false)), |error| Err(error.again()));
+        }
+        if let Some(Pair { key, value, revision }) = state.listed.pop_front() {
+            state.listing = Some(key.clone());
+            let (cursor, last) = (state.cursor(), state.listed.is_empty());
+            drop(state);
+            if last {
+                self.changed.notify_waiters();
+            }
+            return Ok((
+                Some(Event { key, value: Some(value), revision, synced: false, cursor, at: None }),
+                false,
+            ));
+        }
+        if state.marker_is_due() {
+            state.marker = Marker::NotWanted;
+            let (key, cursor) = (Bytes::new(), state.cursor());
+            return Ok((
+                Some(Event { key, value: None, revision: 0, synced: true, cursor, at: None }),
+                false,
+            ));
+        }
+        let event = state.pop_change();
+        let resumes = state.paused && state.bytes <= BUFFER_BYTES / 2;
+        state.paused &= !resumes;
+        Ok((event, resumes))
+    }
+
+    /// Adds a page of the listing, and waits until it is taken.
+    pub(super) async fn push_listed(&self, mut pairs: Vec<Pair>) {
+        self.change(|state| {
+            let slots = state.slots.len() as u16;
+            pairs.retain(|pair| {
+                pair.revision
+                    <= state.listed_revision(Token::of(&pair.key).partition(slots).0.into())
+            });
+            state.listed.extend(pairs.into_iter().filter(|_| state.error.is_none()));
+        });
+        self.until(|state| state.listed.is_empty()).await;
+    }
+
+    pub(super) fn end_listing(&self) {
+        self.change(|state| {
+            if state.error.is_none() {
+                (state.listing, state.listed) = (None, VecDeque::new());
+            }
+        });
+    }
+
+    pub(super) fn awaits_targets(&self) -> bool {
+        matches!(self.state.lock().marker, Marker::AwaitsTargets)
+    }
+
+    /// Sets the positions at which the watcher has caught up.
+    pub(super) fn set_targets(&self, targets: Vec<u64>) {
+        self.change(|state| {
+            if matches!(state.marker, Marker::AwaitsTargets) && state.error.is_none() {
+                state.marker = Marker::At(targets);
+            }
+        });
+    }
+
+    /// What it wants from a partition, unless it is full or has ended.
+    pub(super) fn want(&self, slot: usize) -> Option<Want> {
+        let state = self.state.lock();
+        let after =
+            state.slots.get(slot).filter(|_| !state.paused && state.error.is_none())?.fetched;
+        let urgent =
+            matches!(&state.marker, Marker::At(targets) if targets.get(slot) > Some(&after));
+        Some(Want { after, urgent })
+    }
+
+    /// Offers the answer to a poll: all matching changes between `from` and `to`, except up to `oldest`. With `scarce`, the
+    /// client's memory for watches is used up.
+    pub(super) fn offer(
+        &self,
+        slot: usize,
+        [from, oldest, to]: [u64; 3],
+        page: &Arc<Page>,
+        scarce: bool,
+    ) {
+        let mut guard = self.state.lock();
+        let (listed, state) = (guard.listed_revision(slot), &mut *guard);
+        let open = state.error.is_none();
+        let Some(progress) = state.slots.get_mut(slot).filter(|it| open && it.fetched >= from)
+        else {
+            return;
+        };
+        let wanted =
+            |change: &Journaled| change.position > progress.fetched && change.revision > listed;
+        match page.changes.iter().position(wanted) {
+            _ if progress.fetched < oldest => state.error = Some(history_lost()),
+            None => {
+                progress.fetched = progress.fetched.max(to);
+                if !matches!(state.marker, Marker::At(_)) {
+                    return;
+                }
+            }
+            Some(_) if state.paused => return,
+            Some(next) => {
+                *progress =
+                    Slot { fetched: to, taken: progress.position(), queued: progress.queued + 1 };
+                state.queue.push_back(Queued { slot, page: page.clone(), next, cursor: None });
+                state.bytes += page.bytes;
+                state.paused = scarce || state.bytes >= BUFFER_BYTES;
+            }
+        }
+        drop(guard);
+        self.changed.notify_waiters();
+    }
+
+    /// Ends the watch after its buffered events.
+    pub(super) fn fail(&self, error: Error) {
+        self.change(|state| _ = state.error.get_or_insert(error));
+    }
+
+    /// Ends the watch at once. Its cursor stays where it is.
+    pub(super) fn close(&self, error: Error) {
+        self.change(|state| {
+            (state.queue, state.listed, state.marker) =
+                (VecDeque::new(), VecDeque::new(), Marker::NotWanted);
+            state.error = Some(error);
+        });
+    }
+}

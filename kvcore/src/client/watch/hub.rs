@@ -1,0 +1,333 @@
+//! Polls the partitions' journals for all watches of a client.
+//!
+//! Watches form groups. A group keeps one long poll per partition for the watches that are up to date. A second poll, which
+//! never waits, serves those that are behind, so a slow watcher delays no other.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, watch};
+
+use super::buffer::{Buffer, Page};
+use super::{PAUSE, TIMEOUT};
+use crate::client::operations::{Client, unexpected};
+use crate::rpc::convert;
+use crate::rpc::message::coordinate::Step;
+use crate::rpc::message::{self, executed};
+use crate::types::watch::{Filter, Journaled};
+use crate::types::{Bug, Error, Freshness, Kind, PartitionId, Result, Token, limits, planted};
+
+/// The keys and prefixes of a group take at most this many bytes, plus one of them.
+const GROUP_BYTES: usize = 64 * 1024;
+/// Polls in flight. If more are needed, they wait only briefly and take turns.
+const POLLS: usize = 2048;
+const WAIT: Duration = Duration::from_secs(10);
+const SHORT_WAIT: Duration = Duration::from_millis(100);
+/// The bytes that the watches of a client buffer before each is held to one small page.
+const TOTAL_BYTES: usize = 64 * 1024 * 1024;
+/// The bytes of the journal that a poll reads: normally, and above that total.
+const PAGE_BYTES: u32 = 256 * 1024;
+const SMALL_PAGE_BYTES: u32 = 16 * 1024;
+/// The first pause after a failed poll. It doubles up to [`PAUSE`].
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+
+/// The partitions that a filter concerns.
+pub(super) fn partitions_of(filter: &Filter, partitions: u16) -> Range<u16> {
+    let PartitionId(own) = Token::of(&filter.key).partition(partitions);
+    if filter.exact { own..own + 1 } else { 0..partitions }
+}
+
+/// The groups of one client.
+pub(in crate::client) struct Hub {
+    groups: Mutex<Vec<Arc<Group>>>,
+    /// The number of long polls that the groups need, and the permits for them.
+    needed: AtomicUsize,
+    permits: Semaphore,
+    buffered: Arc<AtomicUsize>,
+}
+
+impl Default for Hub {
+    fn default() -> Hub {
+        let (needed, permits) = (AtomicUsize::new(0), Semaphore::new(POLLS));
+        Hub { groups: Mutex::default(), needed, permits, buffered: Arc::default() }
+    }
+}
+
+/// Watches that share polls. It ends with its last member.
+pub(super) struct Group {
+    /// Each member with the partitions that it concerns.
+    members: Mutex<Vec<(Arc<Buffer>, Range<u16>)>>,
+    /// Changes when a member may want something that the polls in flight do not ask for.
+    changed: watch::Sender<()>,
+}
+
+/// Ends the members if the group's task ends first, which happens when the client is closed.
+struct Running(Client, Arc<Group>, usize);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.background.hub.needed.fetch_sub(self.2, Ordering::Relaxed);
+        let members = std::mem::take(&mut *self.1.members.lock());
+        for (buffer, _) in members {
+            buffer.close(Error::new(Kind::Closed, "the watch's client or node is closed"));
+        }
+    }
+}
+
+impl Hub {
+    /// Starts polling for a watch.
+    pub(super) fn join(
+        &self,
+        client: &Client,
+        buffer: &Arc<Buffer>,
+        partitions: u16,
+    ) -> Result<Arc<Group>> {
+        let member = (buffer.clone(), partitions_of(&buffer.filter, partitions));
+        let (mut groups, mut watches) = (self.groups.lock(), 0);
+        groups.retain(|group| {
+            let members = group.members.lock().len();
+            watches += members;
+            members > 0
+        });
+        if watches >= limits::WATCHES {
+            let message =
+                "the client has too many open watches; close some, or watch a common prefix";
+            return Err(Error::new(Kind::Overloaded, message).with("limit", limits::WATCHES));
+        }
+        for group in groups.iter() {
+            let mut members = group.members.lock();
+            if (1..limits::POLL_FILTERS).contains(&members.len())
+                && members.iter().map(|(it, _)| it.filter.key.len()).sum::<usize>() < GROUP_BYTES
+            {
+                members.push(member);
+                group.replan();
+                return Ok(group.clone());
+            }
+        }
+        let group =
+            Arc::new(Group { members: Mutex::new(vec![member]), changed: watch::Sender::new(()) });
+        groups.push(group.clone());
+        drop(groups);
+        self.needed.fetch_add(partitions.into(), Ordering::Relaxed);
+        let running = Running(client.clone(), group.clone(), partitions.into());
+        let task = async move {
+            let Running(client, group, _) = &running;
+            let heads: Vec<_> = (0..partitions).map(|_| AtomicU64::new(0)).collect();
+            let pollers = (0..).zip(&heads).flat_map(|(partition, head)| {
+                [true, false].map(|live| Poller { client, group, partition, head, live }.run())
+            });
+            // They all end together.
+            pollers.collect::<FuturesUnordered<_>>().next().await;
+        };
+        client.background.spawn(task.boxed());
+        Ok(group)
+    }
+
+    fn is_scarce(&self) -> bool {
+        self.buffered.load(Ordering::Relaxed) >= TOTAL_BYTES
+    }
+}
+
+impl Group {
+    pub(super) fn replan(&self) {
+        self.changed.send_replace(());
+    }
+
+    pub(super) fn leave(&self, buffer: &Arc<Buffer>) {
+        let mut members = self.members.lock();
+        members.retain(|(member, _)| !Arc::ptr_eq(member, buffer));
+        if members.is_empty() {
+            self.replan();
+        }
+    }
+
+    /// The members that a partition concerns, each with its slot for it.
+    fn members_in(&self, partition: u16) -> Vec<(Arc<Buffer>, usize)> {
+        let members = self.members.lock();
+        let concerned = members.iter().filter(|(_, range)| range.contains(&partition));
+        concerned
+            .map(|(buffer, range)| (buffer.clone(), (partition - range.start).into()))
+            .collect()
+    }
+}
+
+/// What one poll asks for.
+struct Plan {
+    after: u64,
+    /// Sorted, without repetitions.
+    filters: Vec<Filter>,
+    waits: bool,
+}
+
+impl Plan {
+    fn covers(&self, other: &Plan) -> bool {
+        self.after <= other.after
+            && (other.waits || !self.waits)
+            && other.filters.iter().all(|filter| self.filters.binary_search(filter).is_ok())
+    }
+}
+
+/// One of a group's two pollers of a partition.
+struct Poller<'a> {
+    client: &'a Client,
+    group: &'a Group,
+    partition: u16,
+    /// The position of the last long poll. Members below it are behind.
+    head: &'a AtomicU64,
+    live: bool,
+}
+
+impl Poller<'_> {
+    /// Polls until the group has no members.
+    async fn run(self) {
+        let (mut changed, mut failures) = (self.group.changed.subscribe(), 0);
+        loop {
+            changed.mark_unchanged();
+            if self.group.members.lock().is_empty() {
+                return;
+            }
+            let Some(plan) = self.plan() else {
+                drop(changed.changed().await);
+                continue;
+            };
+            if self.live {
+                self.head.store(plan.after, Ordering::Relaxed);
+            }
+            let outdated = async {
+                while changed.changed().await.is_ok()
+                    && !self.group.members.lock().is_empty()
+                    && (!self.live || self.plan().is_none_or(|wanted| plan.covers(&wanted)))
+                {
+                }
+            };
+            // Boxed, so that idle pollers stay small.
+            let polled = tokio::select! {
+                biased;
+                polled = self.poll(&plan, failures > 0).boxed() => polled,
+                () = outdated => continue,
+            };
+            match polled {
+                Ok(true) => {
+                    failures = 0;
+                    continue;
+                }
+                Ok(false) => {}
+                Err(error) if error.kind().retryable() => {
+                    tracing::debug!(%error, "a poll for changes failed")
+                }
+                Err(error) => self.fail(&plan, &error).boxed().await,
+            }
+            tokio::time::sleep(PAUSE.min(FIRST_PAUSE * (1 << failures))).await;
+            failures = 8.min(failures + 1);
+        }
+    }
+
+    fn plan(&self) -> Option<Plan> {
+        let head = self.head.load(Ordering::Relaxed);
+        let mut plan = Plan { after: u64::MAX, filters: Vec::new(), waits: self.live };
+        for (buffer, slot) in self.group.members_in(self.partition) {
+            if let Some(want) = buffer.want(slot).filter(|want| (want.after >= head) == self.live) {
+                plan.after = plan.after.min(want.after);
+                plan.waits &= !want.urgent;
+                if let Err(at) = plan.filters.binary_search(&buffer.filter) {
+                    plan.filters.insert(at, buffer.filter.clone());
+                }
+            }
+        }
+        Some(plan).filter(|plan| !plan.filters.is_empty())
+    }
+
+    async fn request(
+        &self,
+        filters: &[Filter],
+        after: u64,
+        wait: Duration,
+    ) -> Result<message::Polled> {
+        let poll = message::Poll {
+            partition: self.partition.into(),
+            filters: filters.iter().cloned().map(Into::into).collect(),
+            after,
+            bytes: if self.client.background.hub.is_scarce() {
+                SMALL_PAGE_BYTES
+            } else {
+                PAGE_BYTES
+            },
+            wait_ms: wait.as_millis() as u32,
+        };
+        let operation = Some(convert::coordinate(Step::Poll(poll)));
+        let execute = message::Execute { operation, ..message::Execute::default() };
+        // As long as a long poll in any case, so that a large value can arrive.
+        let sent = self.client.send_once(
+            Some(PartitionId(self.partition)),
+            execute,
+            Freshness::default(),
+            WAIT + TIMEOUT,
+        );
+        match sent.await?.result {
+            Some(executed::Result::Polled(polled)) => Ok(polled),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Polls once and offers the answer to the members. False if repeating it at once would be in vain.
+    async fn poll(&self, plan: &Plan, after_failure: bool) -> Result<bool> {
+        let hub = &self.client.background.hub;
+        let _permit = hub.permits.acquire().await;
+        let wait = if hub.needed.load(Ordering::Relaxed) < POLLS { WAIT } else { SHORT_WAIT };
+        let after = plan.after + u64::from(after_failure && planted(Bug::DroppedEvent));
+        let polled = self
+            .request(&plan.filters, after, if plan.waits { wait } else { Duration::ZERO })
+            .await?;
+        let mut pages = vec![None; plan.filters.len()];
+        for (buffer, slot) in self.group.members_in(self.partition) {
+            let Ok(index) = plan.filters.binary_search(&buffer.filter) else { continue };
+            let Some(page) = pages.get_mut(index) else { continue };
+            let page = page.get_or_insert_with(|| {
+                Arc::new(Page::new(matching(&polled, &buffer.filter), &hub.buffered))
+            });
+            let incomplete = polled.incomplete.iter().find(|it| it.filter as usize == index);
+            let oldest = incomplete.map_or(0, |it| it.oldest);
+            buffer.offer(slot, [plan.after, oldest, polled.position], page, hub.is_scarce());
+        }
+        if !self.live {
+            self.group.replan();
+        }
+        Ok(plan.waits || polled.position > plan.after)
+    }
+
+    /// Ends the members that a permanent error concerns. A denial may be for only some of the filters.
+    async fn fail(&self, plan: &Plan, error: &Error) {
+        for filter in plan.filters.chunks(1) {
+            let refused = match error.kind() {
+                Kind::PermissionDenied => {
+                    self.request(filter, u64::MAX, Duration::ZERO).await.err()
+                }
+                _ => Some(error.again()),
+            };
+            if let Some(error) = refused.filter(|error| !error.kind().retryable()) {
+                let members = self.group.members_in(self.partition).into_iter();
+                members
+                    .filter(|(it, _)| filter.contains(&it.filter))
+                    .for_each(|(it, _)| it.fail(error.again()));
+            }
+        }
+    }
+}
+
+/// The changes that match a filter, copied out of their packet.
+fn matching(polled: &message::Polled, filter: &Filter) -> Vec<Journaled> {
+    let matching = polled.changes.iter().filter(|change| filter.matches(&change.key));
+    let copies = matching.map(|change| Journaled {
+        position: change.position,
+        revision: change.revision,
+        key: Bytes::copy_from_slice(&change.key),
+        value: change.value.as_deref().map(Bytes::copy_from_slice),
+    });
+    copies.collect()
+}

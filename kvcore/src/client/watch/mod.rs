@@ -1,0 +1,207 @@
+//! Watches. ADR 0022 describes the mechanism.
+//!
+//! - This file opens a watch, and runs its initial listing.
+//! - `buffer` holds one watch's undelivered events and its position.
+//! - `hub` polls the partitions' journals, with one request for many watches.
+//! - `cursor` encodes a position as text.
+//!
+//! Invariant: a watch advances in a journal only past changes that it has buffered or that do not match it.
+
+mod buffer;
+mod cursor;
+mod hub;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+
+pub use self::buffer::Event;
+use self::buffer::{Buffer, history_lost};
+pub use self::cursor::rewrite_cursor;
+use self::cursor::{Cursor, Origin};
+use self::hub::Group;
+pub(super) use self::hub::Hub;
+use super::operations::{Client, unexpected};
+use super::scan::{Query, Scan, behind, just_behind};
+use crate::rpc::message::coordinate::Step;
+use crate::rpc::message::{self, executed};
+use crate::types::watch::Filter;
+use crate::types::{Error, Freshness, Kind, PartitionId, Result};
+
+/// The timeout of each request of an open watch, besides its wait, and the pause after one has failed.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// What to watch.
+#[derive(Clone, Debug)]
+pub struct WatchQuery {
+    /// The key or prefix.
+    pub filter: Filter,
+    /// Whether to list the existing keys first.
+    pub initial: bool,
+    /// Whether to report when the watcher has caught up with the state at the start.
+    pub mark_synced: bool,
+    /// Where to resume.
+    pub cursor: Option<String>,
+}
+
+/// An open watch. Dropping it closes it.
+pub struct Watch {
+    buffer: Arc<Buffer>,
+    group: Arc<Group>,
+}
+
+impl Client {
+    /// Opens a watch. It gets every change that is made after this returns.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a malformed or foreign cursor; `NotFound` if its history is gone; `Overloaded` for too many
+    /// watches; as [`get`](Client::get).
+    pub async fn watch(&self, query: WatchQuery, timeout: Duration) -> Result<Watch> {
+        self.limits.check_filter(&query.filter)?;
+        let filter = query.filter.copied();
+        let resumed = query.cursor.map(|text| Cursor::parse(&text, &filter)).transpose()?;
+        let subscribed = self.subscribe(&filter, timeout).await?;
+        let cluster = subscribed.first().map(|it| it.cluster.as_ref()).unwrap_or_default();
+        let now: Vec<u64> = subscribed.iter().map(|it| it.position).collect();
+        let cursor = match resumed {
+            Some(cursor) => {
+                cursor.check(cluster, &now)?;
+                if cursor.positions.iter().zip(&subscribed).any(|(at, it)| *at < it.oldest) {
+                    return Err(history_lost());
+                }
+                cursor
+            }
+            None => {
+                let listed = subscribed.iter().filter(|_| query.initial).map(|it| it.revision);
+                let origin = Arc::new(Origin::new(cluster, &filter, listed.collect()));
+                Cursor {
+                    origin,
+                    positions: now.as_slice().into(),
+                    listing: query.initial.then(Bytes::new),
+                }
+            }
+        };
+        let listing = cursor.listing.clone();
+        let buffer = Arc::new(Buffer::new(filter, cursor, query.mark_synced));
+        if listing.is_none() {
+            buffer.set_targets(now);
+        }
+        let group = self.background.hub.join(self, &buffer, self.partitions(timeout).await?)?;
+        if let Some(after) = listing {
+            let (client, buffer, group) = (self.clone(), buffer.clone(), group.clone());
+            let task = async move {
+                tokio::select! {
+                    biased;
+                    () = buffer.ended() => {}
+                    listed = client.list(&buffer, after) => match listed {
+                        Ok(()) => group.replan(),
+                        Err(error) => buffer.fail(error),
+                    },
+                }
+            };
+            self.background.spawn(task.boxed());
+        }
+        Ok(Watch { buffer, group })
+    }
+
+    /// Subscribes in each partition that the filter concerns.
+    async fn subscribe(
+        &self,
+        filter: &Filter,
+        timeout: Duration,
+    ) -> Result<Vec<message::Subscribed>> {
+        let steps = hub::partitions_of(filter, self.partitions(timeout).await?).map(|number| {
+            let request = message::Subscribe {
+                partition: number.into(),
+                filter: Some(filter.clone().into()),
+            };
+            (PartitionId(number), Step::Subscribe(request))
+        });
+        let results =
+            self.steps(steps.collect(), Freshness::default(), timeout).await?.into_iter().map(
+                |result| match result {
+                    executed::Result::Subscribed(subscribed) => Ok(subscribed),
+                    _ => Err(unexpected()),
+                },
+            );
+        results.collect()
+    }
+
+    /// Lists the keys after `after`, one page whenever the watcher has taken the last.
+    async fn list(&self, buffer: &Buffer, after: Bytes) -> Result<()> {
+        let Filter { exact, key } = &buffer.filter;
+        let start =
+            if after.is_empty() { key.clone() } else { just_behind(&after).max(key.clone()) };
+        let end = if *exact { Some(just_behind(key)) } else { behind(key) };
+        let mut more = end.as_ref().is_none_or(|end| start < *end);
+        let mut scan =
+            Scan::new(self.clone(), Query { start, end, timeout: TIMEOUT, ..Query::default() });
+        while more {
+            match scan.next().await {
+                Ok(pairs) => {
+                    more = !pairs.is_empty();
+                    buffer.push_listed(pairs).await;
+                }
+                Err(error) => pause_after(error).await?,
+            }
+        }
+        buffer.end_listing();
+        // Keys that changed during the listing were left out of it. Their events lie before these positions.
+        while buffer.awaits_targets() {
+            match self.subscribe(&buffer.filter, TIMEOUT).await {
+                Ok(all) => buffer.set_targets(all.iter().map(|it| it.position).collect()),
+                Err(error) => pause_after(error).await?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Pauses after an error that may pass, and returns any other.
+async fn pause_after(error: Error) -> Result<()> {
+    if !error.kind().retryable() {
+        return Err(error);
+    }
+    tokio::time::sleep(PAUSE).await;
+    Ok(())
+}
+
+impl Watch {
+    /// The next event, if one has arrived.
+    ///
+    /// # Errors
+    /// After the buffered events, why the watch has ended.
+    pub fn try_next(&self) -> Result<Option<Event>> {
+        let (event, resumes) = self.buffer.pop()?;
+        if resumes {
+            self.group.replan();
+        }
+        Ok(event)
+    }
+
+    /// Completes when [`try_next`](Watch::try_next) has an event or an error. It does not keep the watch open.
+    pub fn ready(&self) -> impl Future<Output = ()> + use<> {
+        let buffer = self.buffer.clone();
+        async move { buffer.ready().await }
+    }
+
+    /// The cursor after the last event that was taken.
+    pub fn cursor(&self) -> String {
+        self.buffer.cursor().to_text()
+    }
+
+    /// Ends the watch and discards its buffered events.
+    pub fn close(&self) {
+        self.buffer.close(Error::new(Kind::Closed, "the watch is closed"));
+        self.group.leave(&self.buffer);
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.close();
+    }
+}

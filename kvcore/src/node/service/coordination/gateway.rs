@@ -1,0 +1,201 @@
+//! Serves the public `Coordination` service through the gateway's in-process clients.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
+use tokio::time::Instant;
+
+use crate::client::{Watch, WatchQuery};
+use crate::node::service::dispatch::Handlers;
+use crate::node::service::gateway::{Front, attempt, write_result};
+use crate::rpc::message::{self, watch_request};
+use crate::rpc::{Call, CoordinationFront, Monitored, Reply, convert};
+use crate::types::expiry::{ELECTIONS, Fence, LOCKS, LeaseId, lock_key};
+use crate::types::transaction::Part;
+use crate::types::watch::Filter;
+use crate::types::{Error, Freshness, Kind, Result, limits};
+
+/// Events per response.
+const EVENTS: usize = 1000;
+/// How often an idle watch is sent its cursor.
+const IDLE: Duration = Duration::from_secs(60);
+/// The longest that opening a watch takes.
+const OPENING: Duration = Duration::from_secs(5);
+
+/// An open call of `Watch`.
+struct Streaming {
+    watch: Watch,
+    call: Call,
+    handler: Arc<Handlers>,
+    serves: tokio::sync::watch::Receiver<bool>,
+}
+
+impl Streaming {
+    async fn next(&mut self) -> Result<message::WatchResponse> {
+        let idle = Instant::now() + IDLE;
+        let until = if self.call.said { idle.min(self.call.deadline) } else { idle };
+        let handler = &self.handler;
+        tokio::select! {
+            _ = tokio::time::timeout_at(until, self.watch.ready()) => {}
+            _ = self.serves.wait_for(|_| !handler.is_live()) => {
+                return Err(Error::new(Kind::Unavailable, "the node has stopped; resume on another node"));
+            }
+        }
+        if self.call.said && self.call.left().is_zero() {
+            return Err(Error::new(Kind::Timeout, "the watch has reached its deadline"));
+        }
+        let (mut response, mut bytes) = (message::WatchResponse::default(), 0);
+        while response.events.len() < EVENTS && bytes < limits::PAGE_BYTES && !response.synced {
+            let event = match self.watch.try_next() {
+                Ok(Some(event)) => event,
+                // The error repeats after these events.
+                Err(error) if response.events.is_empty() => return Err(error),
+                Ok(None) | Err(_) => break,
+            };
+            response.synced = event.synced;
+            bytes += event.key.len() + event.value.as_ref().map_or(0, |value| value.len());
+            if !event.synced {
+                let (key, value, revision) = (event.key, event.value, event.revision);
+                response.events.push(message::WatchEvent { key, value, revision });
+            }
+        }
+        response.cursor = self.watch.cursor();
+        self.call.room.grow(prost::Message::encoded_len(&response))?;
+        Ok(response)
+    }
+}
+
+impl CoordinationFront for Front {
+    fn watch(
+        &self,
+        request: message::WatchRequest,
+        call: Call,
+    ) -> Reply<BoxStream<'static, Result<message::WatchResponse>>> {
+        let (client, handler) = (self.writer(&call.origin), self.handler.clone());
+        async move {
+            let filter = match convert::required(request.target, "key or prefix")? {
+                watch_request::Target::Key(key) => Filter { exact: true, key },
+                watch_request::Target::Prefix(key) => Filter { exact: false, key },
+            };
+            let cursor = Some(request.cursor).filter(|cursor| !cursor.is_empty());
+            let query = WatchQuery { filter, initial: request.initial, mark_synced: true, cursor };
+            let watch = client.watch(query, call.left().min(OPENING)).await?;
+            let first = message::WatchResponse { cursor: watch.cursor(), ..Default::default() };
+            let streaming = Streaming { watch, call, serves: handler.serves(), handler };
+            let rest = stream::unfold(Some(streaming), |streaming| async move {
+                let mut streaming = streaming?;
+                let next = streaming.next().await;
+                let streaming = next.is_ok().then_some(streaming);
+                Some((next, streaming))
+            });
+            Ok(stream::iter([Ok(first)]).chain(rest).boxed())
+        }
+        .boxed()
+    }
+
+    fn write(&self, request: message::WriteRequest, call: Call) -> Reply<message::CommitResponse> {
+        let client = self.writer(&call.origin);
+        async move {
+            let (writes, expiries): (_, Vec<_>) = (request.writes.into_iter())
+                .map(|message::ExpiringChange { key, value, expiry }| {
+                    (message::Change { key, value }.into(), expiry.unwrap_or_default())
+                })
+                .unzip();
+            let part = Part::new(convert::checks(&request.checks)?, writes);
+            let part = Part { expiries: convert::expiries(&expiries), ..part };
+            let fence = request.fence.map(|check| Fence { key: check.key, token: check.revision });
+            let outcomes = client
+                .commit_fenced(request.attempt.map(attempt), part, fence, call.left())
+                .await?;
+            let results = outcomes.into_iter().map(Ok).map(write_result).collect();
+            Ok(message::CommitResponse { results })
+        }
+        .boxed()
+    }
+
+    fn get_ttl(&self, request: message::GetTtlRequest, call: Call) -> Reply<message::KeyTtl> {
+        let client = self.writer(&call.origin);
+        async move {
+            let found = client
+                .ttls(vec![request.key], Freshness::default(), call.left())
+                .await?
+                .pop()
+                .flatten();
+            Ok(found.map(Into::into).unwrap_or_default())
+        }
+        .boxed()
+    }
+
+    fn set_ttl(
+        &self,
+        request: message::SetTtlRequest,
+        call: Call,
+    ) -> Reply<message::SetTtlResponse> {
+        let (client, ttl) = (self.writer(&call.origin), request.ttl_ms.map(Duration::from_millis));
+        async move {
+            let found = client.set_ttl(request.key, ttl, request.if_revision, call.left()).await?;
+            Ok(message::SetTtlResponse { found })
+        }
+        .boxed()
+    }
+
+    fn grant_lease(
+        &self,
+        request: message::GrantLeaseRequest,
+        call: Call,
+    ) -> Reply<message::LeaseResponse> {
+        let (client, ttl_ms) = (self.writer(&call.origin), request.ttl_ms);
+        async move {
+            let LeaseId(lease) =
+                client.grant_lease(Duration::from_millis(ttl_ms), call.left()).await?;
+            Ok(message::LeaseResponse { lease, ttl_ms })
+        }
+        .boxed()
+    }
+
+    fn renew_lease(
+        &self,
+        request: message::LeaseRequest,
+        call: Call,
+    ) -> Reply<message::LeaseResponse> {
+        let (client, lease) = (self.writer(&call.origin), request.lease);
+        async move {
+            let ttl = client.renew_lease(LeaseId(lease), call.left()).await?;
+            Ok(message::LeaseResponse { lease, ttl_ms: convert::millis(ttl) })
+        }
+        .boxed()
+    }
+
+    fn revoke_lease(
+        &self,
+        request: message::LeaseRequest,
+        call: Call,
+    ) -> Reply<message::RevokeLeaseResponse> {
+        let client = self.writer(&call.origin);
+        async move {
+            client.revoke_lease(LeaseId(request.lease), call.left()).await?;
+            Ok(message::RevokeLeaseResponse {})
+        }
+        .boxed()
+    }
+
+    fn lock(&self, request: message::LockRequest, call: Call) -> Reply<message::LockResponse> {
+        let client = self.writer(&call.origin);
+        async move {
+            let key = lock_key(if request.election { ELECTIONS } else { LOCKS }, &request.name)?;
+            let ttl = Duration::from_millis(request.ttl_ms);
+            // The last try needs time too.
+            let wait = Duration::from_millis(request.wait_ms).min(call.left().mul_f32(0.8));
+            let (Fence { key, token }, holder) =
+                client.lock(key, request.value, ttl, Some(wait), call.left()).await?;
+            Ok(message::LockResponse {
+                key,
+                token,
+                remaining_ms: holder.detach().as_millis() as u64,
+            })
+        }
+        .boxed()
+    }
+}

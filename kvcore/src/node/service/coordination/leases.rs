@@ -1,0 +1,170 @@
+//! The steps of a lease that span partitions.
+//!
+//! Before a leader proposes a put under a lease, it has the lease's home confirm that the lease is alive and lists the
+//! partition. After the lease has ended, its home has each listed partition delete its keys, and then forgets it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
+
+use crate::node::context::Core;
+use crate::node::service::transactions::participant;
+use crate::partition::{Attaching, LeaseState, Replica};
+use crate::rpc::convert;
+use crate::rpc::message::executed;
+use crate::rpc::message::lease_call::Action;
+use crate::types::coordination::{Coordination, LeaseStep};
+use crate::types::expiry::{Expiries, LeaseId, lease_ended};
+use crate::types::{Consistency, Error, Kind, Outcome, PartitionId, Result};
+
+/// Calls in flight for one operation.
+const AT_ONCE: usize = 64;
+/// The timeout of each. A release that is cut short keeps its progress.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Makes calls, and returns their results by lease, or else the first error. Leases that have ended are left out.
+fn call_all(
+    core: &Core,
+    calls: Vec<(LeaseId, Action)>,
+) -> BoxFuture<'_, Result<BTreeMap<LeaseId, executed::Result>>> {
+    let timeout = core.config.timers.for_network(TIMEOUT);
+    let answers = stream::iter(calls).map(move |(lease, action)| {
+        let operation = convert::coordinate(convert::lease_call(lease, action));
+        participant::send(core, operation, timeout).map(move |answer| (lease, answer))
+    });
+    let all = answers.buffer_unordered(AT_ONCE).collect::<Vec<_>>().map(|answers| {
+        let mut results = BTreeMap::new();
+        for (lease, answer) in answers {
+            match answer {
+                Ok(executed) => results.extend(executed.result.map(|result| (lease, result))),
+                Err(error) if error.kind() == Kind::NotFound => {}
+                Err(error) if error.kind() == Kind::StorageFull => return Err(error),
+                Err(error) => {
+                    let message = "a partition of the lease is unavailable";
+                    return Err(Error::new(Kind::Unavailable, message).blocked().because(error));
+                }
+            }
+        }
+        Ok(results)
+    });
+    all.boxed()
+}
+
+/// Prepares a leader's writes under leases. The guards must be kept until their command has left the log's queue. `None`
+/// if a lease has ended.
+pub(in crate::node::service) async fn attach(
+    core: &Core,
+    replica: &Replica,
+    expiries: &mut Expiries,
+) -> Result<Option<Vec<Attaching>>> {
+    let leases: BTreeSet<LeaseId> = expiries.leases().collect();
+    if leases.is_empty() {
+        return Ok(Some(Vec::new()));
+    }
+    expiries.term = replica.term()?;
+    let guards = leases.iter().map(|lease| replica.begin_attaching(*lease)).collect();
+    let attach = Action::Attach(replica.partition().0.into());
+    let alive = call_all(core, leases.iter().map(|lease| (*lease, attach)).collect()).await?;
+    Ok((alive.len() == leases.len()).then_some(guards))
+}
+
+/// The remaining times of those leases that are alive.
+pub(super) async fn remaining(
+    core: &Core,
+    mut leases: BTreeSet<LeaseId>,
+    wanted: Consistency,
+) -> Result<BTreeMap<LeaseId, Duration>> {
+    let (partitions, mut local) = (core.state().partitions()?, BTreeMap::new());
+    leases.retain(|lease| {
+        let home = core
+            .host
+            .replica(lease.home(partitions))
+            .filter(|it| wanted == Consistency::Stale && it.group().votes());
+        let Some(home) = home else { return true };
+        let deadline = home.lease_state(*lease).and_then(|state| state.deadline);
+        local.extend(deadline.map(|deadline| (*lease, home.time_until(deadline))));
+        false
+    });
+    let calls = leases.into_iter().map(|lease| (lease, Action::Describe(true))).collect();
+    let times =
+        call_all(core, calls).await?.into_iter().filter_map(|(lease, result)| match result {
+            executed::Result::LeaseMs(ms) => Some((lease, Duration::from_millis(ms))),
+            _ => None,
+        });
+    Ok(times.chain(local).collect())
+}
+
+async fn step(core: &Core, replica: &Replica, lease: LeaseId, step: LeaseStep) -> Result<Outcome> {
+    core.space.admit(true)?;
+    replica.submit(Coordination::Lease(lease, step)).await?.into_result()
+}
+
+/// The deadline and the partitions of a lease that is alive, read linearizably.
+async fn alive(replica: &Replica, lease: LeaseId) -> Result<(u64, BTreeSet<PartitionId>)> {
+    replica.catch_up().await?;
+    let state = replica.lease_state(lease);
+    state.and_then(|state| Some((state.deadline?, state.partitions))).ok_or_else(lease_ended)
+}
+
+/// Serves an action other than a grant, as the leader.
+pub(super) async fn serve(
+    core: &Core,
+    replica: &Replica,
+    lease: LeaseId,
+    action: Action,
+) -> Result<executed::Result> {
+    match action {
+        Action::Renew(_) | Action::GrantMs(_) => {
+            let renewed = step(core, replica, lease, LeaseStep::Renew).await?;
+            return convert::required(
+                convert::executed(renewed, core.state().epoch())?.result,
+                "result",
+            );
+        }
+        Action::Describe(_) => {
+            let (deadline, _) = alive(replica, lease).await?;
+            return Ok(executed::Result::LeaseMs(convert::millis(replica.time_until(deadline))));
+        }
+        Action::Attach(partition) => {
+            let partition = PartitionId(partition as u16);
+            if !alive(replica, lease).await?.1.contains(&partition) {
+                step(core, replica, lease, LeaseStep::Attach(partition)).await?;
+            }
+        }
+        Action::Release(_) => {
+            core.space.admit(true)?;
+            replica.release_lease(lease, &core.keys_expired).await?;
+        }
+        Action::Revoke(_) => end(core, replica, lease, LeaseStep::Revoke).await?,
+    }
+    Ok(executed::Result::Found(true))
+}
+
+/// Ends a lease with `Revoke` or `Expire`, at its home, and deletes its keys. It can be repeated after any failure.
+pub(super) async fn end(
+    core: &Core,
+    replica: &Replica,
+    lease: LeaseId,
+    how: LeaseStep,
+) -> Result<()> {
+    let ended = |result: Result<Outcome>| match result {
+        Ok(_) => Ok(false),
+        Err(error) if error.kind() == Kind::NotFound => Ok(true),
+        Err(error) => Err(error),
+    };
+    if replica.lease_state(lease).is_none_or(|state| state.deadline.is_some()) {
+        if !ended(step(core, replica, lease, how).await)? {
+            return Ok(());
+        }
+        core.leases_expired.fetch_add((how == LeaseStep::Expire).into(), Ordering::Relaxed);
+    }
+    if let Some(LeaseState { deadline: None, partitions, .. }) = replica.lease_state(lease) {
+        let calls = partitions.iter().map(|partition| (lease, Action::Release(partition.0.into())));
+        call_all(core, calls.collect()).await?;
+        ended(step(core, replica, lease, LeaseStep::Forget).await)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,13 @@
+//! TTLs, leases, locks and watches at a node. ADRs 0021 and 0022 describe the mechanisms.
+//!
+//! - `requests` validates and serves requests at a partition's leader.
+//! - `leases` runs the steps of a lease that span partitions.
+//! - `sweeper` does the periodic work of the partitions that this node leads.
+//! - `gateway` serves the public `Coordination` service.
+
+mod gateway;
+pub(super) mod leases;
+mod requests;
+pub(crate) mod sweeper;
+
+pub(super) use requests::{partition_of, read_ttls, serve};

@@ -1,0 +1,204 @@
+//! Validates and serves requests about TTLs, leases, locks and watches at a partition's leader.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::leases;
+use crate::node::context::Core;
+use crate::node::service::kv::{self, RECORD};
+use crate::node::service::transactions::requests::require_level;
+use crate::partition::{Expires, Polled, Replica, Subscribed};
+use crate::rpc::convert;
+use crate::rpc::message::coordinate::Step;
+use crate::rpc::message::lease_call::Action;
+use crate::rpc::message::{self, execute, executed};
+use crate::types::expiry::{LeaseId, Ttl, check_renewed_ttl, check_ttl};
+use crate::types::watch::{Filter, Journaled};
+use crate::types::{
+    Command, Consistency, Error, Kind, Limits, PartitionId, Result, Room, Token, level, limits,
+};
+
+/// The history that a cluster keeps for watches, and the bounds of a partition's share, in bytes.
+const JOURNAL_BYTES: u64 = 256 * 1024 * 1024;
+const LEAST_JOURNAL: u64 = 64 * 1024;
+const LARGEST_JOURNAL: u64 = 32 * 1024 * 1024;
+/// In memory the history takes at most one in so many bytes of the memory limit.
+const MEMORY_SHARE: u64 = 8;
+
+/// The partition that a request is for, if its arguments are valid.
+pub(in crate::node::service) fn partition_of(
+    limits: &Limits,
+    partitions: u16,
+    coordinate: &message::Coordinate,
+) -> Result<PartitionId> {
+    let of = |key: &[u8]| limits.check_key(key).map(|()| Token::of(key).partition(partitions));
+    let named = |partition| kv::named(partitions, partition, std::iter::empty());
+    let check = |filter: &message::WatchFilter| limits.check_filter(&filter.clone().into());
+    match &coordinate.step {
+        Some(Step::Acquire(acquire)) => {
+            check_renewed_ttl(Duration::from_millis(acquire.ttl_ms))?;
+            limits.check_value(&acquire.value)?;
+            of(&acquire.key)
+        }
+        Some(Step::SetTtl(set)) => {
+            set.ttl_ms.map(Duration::from_millis).map_or(Ok(()), check_ttl)?;
+            of(&set.key)
+        }
+        Some(Step::ReadTtls(read)) => {
+            limits.check_keys(&read.keys)?;
+            kv::named(partitions, read.partition, read.keys.iter().map(AsRef::as_ref))
+        }
+        Some(Step::Lease(call)) => {
+            match convert::required(call.action, "action")? {
+                Action::Release(partition) => return named(partition),
+                Action::Attach(partition) => drop(named(partition)?),
+                Action::GrantMs(ttl_ms) => check_renewed_ttl(Duration::from_millis(ttl_ms))?,
+                Action::Renew(_) | Action::Revoke(_) | Action::Describe(_) => {}
+            }
+            Ok(LeaseId(call.lease).home(partitions))
+        }
+        Some(Step::Subscribe(subscribe)) => {
+            check(convert::required(subscribe.filter.as_ref(), "filter")?)?;
+            named(subscribe.partition)
+        }
+        Some(Step::Poll(poll)) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
+            poll.filters.iter().try_for_each(check)?;
+            named(poll.partition)
+        }
+        Some(Step::Poll(_)) => {
+            Err(Error::new(Kind::InvalidArgument, "a poll has 1 to 256 filters"))
+        }
+        None => Err(Error::new(
+            Kind::Unsupported,
+            "this version does not support the operation; upgrade the node",
+        )),
+    }
+}
+
+/// Serves a request, as the leader.
+pub(in crate::node::service) async fn serve(
+    core: &Core,
+    replica: &Arc<Replica>,
+    execute: message::Execute,
+    room: Room,
+    timeout: Duration,
+) -> Result<message::Executed> {
+    let Some(execute::Operation::Coordinate(message::Coordinate { step: Some(step) })) =
+        &execute.operation
+    else {
+        return Err(Error::internal("the operation is not one of coordination"));
+    };
+    let feature = match step {
+        Step::Acquire(_) => "a lock or election",
+        Step::SetTtl(_) | Step::ReadTtls(_) => "a ttl",
+        Step::Lease(_) => "a lease",
+        Step::Subscribe(_) | Step::Poll(_) => "a watch",
+    };
+    require_level(core, replica, level::COORDINATION, feature).await?;
+    let result = match step {
+        Step::Subscribe(request) => subscribe(core, replica, request).await,
+        Step::Poll(request) => poll(core, replica, request, timeout).await,
+        Step::Lease(message::LeaseCall { lease, action: Some(action) })
+            if !matches!(action, Action::GrantMs(_)) =>
+        {
+            leases::serve(core, replica, LeaseId(*lease), *action).await
+        }
+        _ => {
+            // Like a delete, a renewal is admitted when space is low: otherwise every lock would be lost.
+            let renews = matches!(step, Step::SetTtl(_));
+            core.space.admit(renews)?;
+            let growth = kv::weight(&execute) + 4 * RECORD;
+            let held = Box::new((room, if renews { None } else { core.storage.admit(growth)? }));
+            let outcome =
+                replica.write_or_acquire(Command::try_from(execute)?, held, timeout).await?;
+            return convert::executed(outcome, core.state().epoch());
+        }
+    };
+    let result = Some(result.map_err(|error| kv::damaged(core, replica, error))?);
+    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+}
+
+/// Reads the TTLs of keys, at any replica that is fresh enough.
+pub(in crate::node::service) async fn read_ttls(
+    core: &Core,
+    replica: &Arc<Replica>,
+    keys: Vec<Bytes>,
+    wanted: Consistency,
+) -> Result<executed::Result> {
+    // A stale read must not wait for the metadata group.
+    if wanted != Consistency::Stale {
+        require_level(core, replica, level::COORDINATION, "a ttl").await?;
+    }
+    let (moment, _) = replica.moment(&keys, wanted).await?;
+    let read = move || keys.iter().map(|key| moment.expiry(key)).collect::<Result<Vec<_>>>();
+    let found = core.host.reads.lookups.read(read).await?;
+    let named = found.iter().filter_map(|found| match found {
+        Some((_, Some(Expires::With(lease)))) => Some(*lease),
+        _ => None,
+    });
+    let leases = leases::remaining(core, named.collect::<BTreeSet<_>>(), wanted).await?;
+    let ttls = found.into_iter().map(|found| {
+        let Some((revision, expires)) = found else { return message::KeyTtl::default() };
+        let remaining = expires.map(|expires| match expires {
+            Expires::At(deadline) => replica.time_until(deadline),
+            Expires::With(lease) => leases.get(&lease).copied().unwrap_or_default(),
+        });
+        Ttl { revision, remaining, leased: matches!(expires, Some(Expires::With(_))) }.into()
+    });
+    Ok(executed::Result::Ttls(message::Ttls { ttls: ttls.collect() }))
+}
+
+async fn subscribe(
+    core: &Core,
+    replica: &Replica,
+    request: &message::Subscribe,
+) -> Result<executed::Result> {
+    let filter = convert::required(request.filter.clone(), "filter")?.into();
+    let total = match core.config.data_dir {
+        Some(_) => JOURNAL_BYTES,
+        None => JOURNAL_BYTES.min(core.config.storage.memory_limit / MEMORY_SHARE),
+    };
+    let share =
+        (total / u64::from(core.state().partitions()?)).clamp(LEAST_JOURNAL, LARGEST_JOURNAL);
+    let Subscribed { position, revision, oldest } =
+        replica.subscribe(&filter, share, || core.space.admit(true)).await?;
+    let cluster = convert::cluster_bytes(Some(core.cluster));
+    Ok(executed::Result::Subscribed(message::Subscribed { position, revision, oldest, cluster }))
+}
+
+async fn poll(
+    core: &Core,
+    replica: &Replica,
+    request: &message::Poll,
+    timeout: Duration,
+) -> Result<executed::Result> {
+    // A leader that is cut off would report no changes while another one applies them.
+    if !replica.group().has_working_leader() || core.stopping.load(Ordering::Acquire) {
+        return Err(Error::new(
+            Kind::Unavailable,
+            "the partition's leader has no quorum or is stopping",
+        )
+        .with("partition", replica.partition()));
+    }
+    let filters: Vec<Filter> =
+        request.filters.iter().map(|it| Filter::from(it.clone()).copied()).collect();
+    let bytes = (request.bytes as usize).min(limits::PAGE_BYTES);
+    let wait = Duration::from_millis(request.wait_ms.into()).min(timeout.mul_f32(0.9));
+    let Polled { changes, position, incomplete } =
+        replica.poll(&filters, request.after, bytes, wait).await?;
+    let changes = changes.into_iter().map(|Journaled { position, revision, key, value }| {
+        message::JournalChange { position, revision, key, value }
+    });
+    let incomplete = incomplete
+        .into_iter()
+        .map(|(filter, oldest)| message::IncompleteHistory { filter, oldest });
+    Ok(executed::Result::Polled(message::Polled {
+        changes: changes.collect(),
+        position,
+        incomplete: incomplete.collect(),
+    }))
+}

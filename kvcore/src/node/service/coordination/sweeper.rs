@@ -1,0 +1,147 @@
+//! Expires keys and leases and ends unused subscriptions in the partitions that this node leads.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::MissedTickBehavior;
+
+use super::leases;
+use crate::node::context::Core;
+use crate::partition::Replica;
+use crate::types::coordination::LeaseStep;
+use crate::types::expiry::LeaseId;
+use crate::types::{PartitionId, Result, level};
+
+/// How often it looks for work.
+const PERIOD: Duration = Duration::from_millis(200);
+/// Leases of one partition that are being ended at once.
+const LEASES: usize = 256;
+/// The longest that a job runs. It keeps its progress, and is started again.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest that a start waits for overdue keys, and a stop for the time to be logged.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Job {
+    Keys,
+    Subscriptions,
+    Lease(LeaseId),
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let (mut jobs, mut running) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut ticks = tokio::time::interval(PERIOD);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {}
+            Some(done) = jobs.next() => {
+                running.remove(&done);
+                continue;
+            }
+        }
+        if core.state().level < level::COORDINATION {
+            continue;
+        }
+        for replica in core.host.replicas().iter() {
+            let partition = replica.partition();
+            for job in due(replica) {
+                let busy = || {
+                    running
+                        .range((partition, Job::Keys)..=(partition, Job::Lease(LeaseId(u64::MAX))))
+                        .count()
+                };
+                if (!matches!(job, Job::Lease(_)) || busy() < 2 * LEASES)
+                    && running.insert((partition, job))
+                {
+                    jobs.push(work(&core, replica.clone(), job, TIMEOUT));
+                }
+            }
+        }
+    }
+}
+
+fn due(replica: &Replica) -> Vec<Job> {
+    let (subscriptions, polls, _) = replica.watch_counts();
+    if subscriptions == 0 && !replica.has_deadlines() {
+        return Vec::new();
+    }
+    if !(replica.group().leads() && replica.group().has_working_leader()) {
+        if polls > 0 {
+            replica.end_polls();
+        }
+        return Vec::new();
+    }
+    let keys = replica.expiry_is_due().then_some(Job::Keys);
+    let subscriptions = replica.subscriptions_are_due().then_some(Job::Subscriptions);
+    let leases = replica.overdue_leases(LEASES).into_iter().map(Job::Lease);
+    keys.into_iter().chain(subscriptions).chain(leases).collect()
+}
+
+async fn work(
+    core: &Core,
+    replica: Arc<Replica>,
+    job: Job,
+    timeout: Duration,
+) -> (PartitionId, Job) {
+    let work = async {
+        core.space.admit(true)?;
+        match job {
+            Job::Keys => replica.expire_keys(&core.keys_expired).await,
+            Job::Subscriptions => replica.end_unused_subscriptions().await,
+            Job::Lease(lease) => leases::end(core, &replica, lease, LeaseStep::Expire).await,
+        }
+    };
+    let (done, partition): (Result<Result<()>, _>, _) =
+        (tokio::time::timeout(timeout, work).await, replica.partition());
+    if let Ok(Err(error)) = done {
+        tracing::debug!(%partition, %error, "expiry failed; it will be repeated");
+    }
+    (partition, job)
+}
+
+/// The replicas that lead here and may have deadlines.
+fn with_deadlines(core: &Core) -> Vec<Arc<Replica>> {
+    let replicas = core.host.replicas();
+    replicas
+        .iter()
+        .filter(|replica| replica.has_deadlines() && replica.group().leads())
+        .cloned()
+        .collect()
+}
+
+/// Expires what became due while the node was down, so that a process that runs only briefly does not see it.
+pub(crate) async fn after_start(core: &Core) {
+    let replicas = core.host.replicas();
+    let alone = replicas
+        .iter()
+        .filter(|replica| core.state().members.len() == 1 && replica.group().leads());
+    let all: FuturesUnordered<_> = alone
+        .map(|replica| async move {
+            if replica.catch_up().await.is_ok() && replica.has_deadlines() {
+                let jobs =
+                    replica.overdue_leases(LEASES).into_iter().map(Job::Lease).chain([Job::Keys]);
+                let jobs: FuturesUnordered<_> =
+                    jobs.map(|job| work(core, replica.clone(), job, START_TIMEOUT)).collect();
+                jobs.count().await;
+            }
+        })
+        .collect();
+    drop(tokio::time::timeout(START_TIMEOUT, all.count()).await);
+}
+
+/// Logs the time, which would otherwise be lost if the machine reboots, and sends watchers elsewhere.
+pub(crate) async fn before_stop(core: &Core) {
+    core.host.replicas().iter().for_each(|replica| replica.end_polls());
+    if core.space.admit(true).is_ok() {
+        let replicas = with_deadlines(core);
+        let ticks: FuturesUnordered<_> = replicas.iter().map(|replica| replica.tick()).collect();
+        drop(tokio::time::timeout(STOP_TIMEOUT, ticks.count()).await);
+    }
+}

@@ -1,0 +1,96 @@
+//! The encoding of a partition's log entries.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::elapsed::Stamp;
+use crate::types::expiry::Expiries;
+use crate::types::level::{self, FeatureLevel};
+use crate::types::{Command, Error, Kind, Mutation, Result};
+
+/// The first byte of each entry. A replica that meets a larger one stops rather than guess.
+pub(super) const FORMAT: u8 = 2;
+/// That of an entry that has a batch among its commands; for the rest it is the same.
+pub(super) const WITH_BATCHES: u8 = 3;
+/// That of an entry above feature level 0. The level follows, then the same as in the others.
+pub(super) const WITH_LEVEL: u8 = 4;
+
+/// One log entry: commands that were waiting together. `B` holds keys and values, as in a [`Command`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct Entry<B = Bytes> {
+    /// The feature level whose rules apply to it. In the entry, so that all replicas switch at the same index.
+    #[serde(skip)]
+    pub(super) level: FeatureLevel,
+    /// What time it was for the leader when it proposed the entry; log time is the largest seen.
+    pub(super) time_ms: u64,
+    pub(super) commands: Vec<Command<B>>,
+    /// Set if a command needs elapsed time.
+    #[serde(skip)]
+    pub(super) stamp: Option<Stamp>,
+}
+
+/// Follows the commands of an entry with a stamp: the stamp, and the expiries of transactions by command index.
+type Trailer<E> = (Stamp, Vec<(u32, E)>);
+
+impl<B: AsRef<[u8]> + Serialize> Entry<B> {
+    pub(super) fn encode(&self) -> Result<Bytes> {
+        let batches = |command: &Command<B>| matches!(command.mutation, Mutation::Batch { .. });
+        let format = if self.commands.iter().any(batches) { WITH_BATCHES } else { FORMAT };
+        // The log keeps it for long: room that is found by doubling would stay unused, and be half of it.
+        let weight = |command: &Command<B>| 64 + command.mutation.weight();
+        let mut bytes = Vec::with_capacity(16 + self.commands.iter().map(weight).sum::<usize>());
+        match self.level {
+            0 => bytes.push(format),
+            level => bytes.extend([WITH_LEVEL, level]),
+        }
+        let encoded = postcard::to_extend(self, bytes).and_then(|bytes| match self.stamp {
+            None => Ok(bytes),
+            Some(stamp) => {
+                let expiries = (0..)
+                    .zip(&self.commands)
+                    .filter_map(|(index, command)| Some((index, command.mutation.expiries()?)));
+                let trailer: Trailer<&Expiries> = (stamp, expiries.collect());
+                postcard::to_extend(&trailer, bytes)
+            }
+        });
+        encoded
+            .map(Bytes::from)
+            .map_err(|error| Error::internal("commands cannot be encoded").because(error))
+    }
+}
+
+impl<'a> Entry<&'a [u8]> {
+    /// What was encoded. Keys and values stay where they are.
+    pub(super) fn decode(payload: &'a [u8]) -> Result<Entry<&'a [u8]>> {
+        let (level, rest) = match payload {
+            [FORMAT | WITH_BATCHES, rest @ ..] => (0, rest),
+            [WITH_LEVEL, level, rest @ ..] => (level::known((*level).into())?, rest),
+            _ => {
+                return Err(Error::new(
+                    Kind::Unsupported,
+                    "log entry has an unknown format; check this node's version",
+                )
+                .with("format", payload.first().unwrap_or(&0))
+                .with("known", WITH_LEVEL));
+            }
+        };
+        let corrupt = || Error::new(Kind::Corruption, "log entry does not parse");
+        let (entry, trailer) =
+            postcard::take_from_bytes(rest).map_err(|error| corrupt().because(error))?;
+        let mut entry = Entry { level, ..entry };
+        if level >= level::COORDINATION && !trailer.is_empty() {
+            let (stamp, all): Trailer<Expiries> =
+                postcard::from_bytes(trailer).map_err(|error| corrupt().because(error))?;
+            entry.stamp = Some(stamp);
+            for (index, expiries) in all {
+                match entry.commands.get_mut(index as usize).map(|command| &mut command.mutation) {
+                    Some(Mutation::Commit { part, .. } | Mutation::Prepare { part, .. }) => {
+                        part.expiries = expiries;
+                    }
+                    _ => return Err(corrupt()),
+                }
+            }
+        }
+        Ok(entry)
+    }
+}

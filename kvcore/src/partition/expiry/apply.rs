@@ -1,0 +1,278 @@
+//! Applies the commands that set and act on expiries.
+//!
+//! A key with an expiry has one record, and for each entry in it an index record by deadline or by lease. A prepared
+//! transaction adds its entry at once, beside that of the current value, so committing it needs no further step. An entry
+//! whose revision the key does not have is obsolete; it is removed when it is due, or the key is deleted or expires again.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::leases::Leases;
+use crate::engine::{Batch, Family, View, holds, keys};
+use crate::partition::apply::Partition;
+use crate::partition::elapsed::{Applied, Elapsed, Stamp, deadline};
+use crate::partition::records;
+use crate::raft::blocking_in_place;
+use crate::types::coordination::Coordination;
+use crate::types::expiry::{Expiry, LeaseId};
+use crate::types::transaction::{Access, Part};
+use crate::types::{Change, GroupId, Kind, Outcome, Result, Revision};
+
+/// When a revision of a key expires.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Expires {
+    /// At this elapsed time, in microseconds.
+    At(u64),
+    /// With this lease.
+    With(LeaseId),
+}
+
+/// The record of a key: at most the entries of its value and of one staged value.
+pub(in crate::partition) type Record = Vec<(Revision, Expires)>;
+
+/// A lower bound of the deadline index, as deadline and revision; `None` if the index is empty. Clones share it.
+#[derive(Clone, Default)]
+pub(in crate::partition) struct Earliest(pub(super) Arc<Mutex<Option<[u64; 2]>>>);
+
+impl Earliest {
+    pub(super) fn lower(&self, to: Option<[u64; 2]>) {
+        let mut earliest = self.0.lock();
+        *earliest = earliest.iter().copied().chain(to).min();
+    }
+}
+
+/// What apply keeps in memory.
+#[derive(Default)]
+pub(in crate::partition) struct State {
+    elapsed: Elapsed,
+    /// The term of the entry that is being applied, and the time if it has a valid stamp.
+    term: u64,
+    now: Option<u64>,
+    /// False if no key has a record. It only spares reads.
+    pub(in crate::partition) used: bool,
+    /// The records that were prefetched for the batch under construction or changed by it, by engine key.
+    pub(in crate::partition) records: HashMap<Vec<u8>, Record>,
+    /// The lowest index record in that batch.
+    added: Option<[u64; 2]>,
+    pub(in crate::partition) applied: Applied,
+    pub(in crate::partition) earliest: Earliest,
+    pub(in crate::partition) leases: Leases,
+}
+
+impl State {
+    pub(in crate::partition) fn load(&mut self, view: &dyn View, group: GroupId) -> Result<()> {
+        self.elapsed = records::decode_or_default(view.get(Family::Meta, &keys::elapsed(group))?)?;
+        self.applied.set(self.elapsed);
+        self.used = holds(view, Family::Meta, keys::expiry_range(group))?;
+        self.earliest.lower(self.used.then_some([0, 0]));
+        self.leases.load(view, group)
+    }
+
+    pub(in crate::partition) fn begin_entry(
+        &mut self,
+        group: GroupId,
+        term: u64,
+        stamp: Option<Stamp>,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        (self.term, self.now) = (term, None);
+        if let Some(stamp) = stamp.filter(|stamp| stamp.term == term) {
+            self.elapsed = self.elapsed.advanced(stamp);
+            self.now = Some(self.elapsed.micros);
+            self.applied.set(self.elapsed);
+            batch.put(Family::Meta, keys::elapsed(group), records::encode(&self.elapsed)?);
+        }
+        Ok(())
+    }
+
+    /// Whether the entry that is being applied may set a transaction's expiries.
+    pub(in crate::partition) fn allows(&self, part: &Part<&[u8]>) -> bool {
+        let expiries = &part.expiries;
+        expiries.is_empty()
+            || self.now.is_some()
+                && (expiries.term == self.term || expiries.leases().next().is_none())
+    }
+
+    pub(in crate::partition) fn written(&mut self) {
+        self.records = HashMap::new();
+        if self.added.is_some() {
+            self.earliest.lower(self.added.take());
+        }
+    }
+}
+
+fn index_key(group: GroupId, (revision, expires): (Revision, Expires)) -> Vec<u8> {
+    match expires {
+        Expires::At(deadline) => keys::by_deadline(group, [deadline, revision]),
+        Expires::With(lease) => keys::by_lease(group, [lease.0, revision]),
+    }
+}
+
+impl Partition {
+    /// Applies a command of feature level 4.
+    pub(in crate::partition) fn coordinate(
+        &mut self,
+        command: &Coordination<&[u8]>,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        let Some(now) = self.expiry.now else { return Ok(Outcome::Contended) };
+        let conflict =
+            |revision| Outcome::Refused { code: Kind::Conflict.code(), revision: Some(revision) };
+        match *command {
+            Coordination::Acquire { key, value, ttl, .. } => {
+                match self.stored(key, batch)?.revision {
+                    0 => {
+                        let outcome = self.put(key, value, batch);
+                        self.set_ttl(key, self.header.revision, Some(ttl), batch)?;
+                        Ok(outcome)
+                    }
+                    revision => Ok(conflict(revision)),
+                }
+            }
+            Coordination::SetTtl { key, ttl, if_revision } => {
+                let revision = self.stored(key, batch)?.revision;
+                if if_revision.is_some_and(|wanted| wanted != revision) {
+                    return Ok(conflict(revision));
+                }
+                self.set_ttl(key, revision, ttl.filter(|_| revision != 0), batch)?;
+                Ok(Outcome::Found(revision != 0))
+            }
+            Coordination::Lease(lease, step) => {
+                self.expiry.leases.apply(self.group, lease, step, now, batch)
+            }
+            Coordination::Expire { ref keys, ended } => self.expire(keys, ended, now, batch),
+            Coordination::Subscribe { ref filter, journal_bytes } => {
+                self.journal.subscribe(filter, journal_bytes, batch)
+            }
+            Coordination::Unsubscribe(ref filters) => self.journal.unsubscribe(filters, batch),
+        }
+    }
+
+    fn set_ttl(
+        &mut self,
+        key: &[u8],
+        revision: Revision,
+        ttl: Option<Duration>,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let added = ttl.and_then(|ttl| self.expires(Expiry::After(ttl)));
+        self.edit(key, &|_| false, added.map(|expires| (revision, expires)), batch).map(drop)
+    }
+
+    fn expires(&self, expiry: Expiry) -> Option<Expires> {
+        match expiry {
+            Expiry::Never => None,
+            Expiry::After(ttl) => Some(Expires::At(deadline(self.expiry.elapsed.micros, ttl))),
+            Expiry::Lease(lease) => Some(Expires::With(lease)),
+        }
+    }
+
+    /// Records the expiries of a transaction's writes, which have been installed or else are staged.
+    pub(in crate::partition) fn set_expiries(
+        &mut self,
+        part: &Part<&[u8]>,
+        first_revision: Revision,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let writes = part.writes.iter().zip(first_revision..).zip(part.expiries.iter());
+        for ((write, revision), expiry) in writes {
+            if let (Change::Put { key, .. }, Some(expires)) = (write, self.expires(expiry)) {
+                let current = self.stored(key, batch)?.revision;
+                self.edit(key, &|(of, _)| of == current, Some((revision, expires)), batch)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the expiries of a key that is deleted with this revision. A transaction may have staged a later one.
+    pub(in crate::partition) fn clear_expiries(
+        &mut self,
+        key: &[u8],
+        revision: Revision,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        self.edit(key, &|(of, _)| of > revision, None, batch).map(drop)
+    }
+
+    fn expire(
+        &mut self,
+        keys: &[&[u8]],
+        ended: Option<LeaseId>,
+        now: u64,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        let later = |(_, expires)| match expires {
+            Expires::At(deadline) => deadline > now,
+            Expires::With(lease) => Some(lease) != ended,
+        };
+        let (mut deleted, mut skipped) = (0, false);
+        for key in keys {
+            let due = match self.locks.blocks([Access::Write(key)].into_iter()) {
+                true => Vec::new(),
+                false => self.edit(key, &later, None, batch)?,
+            };
+            skipped |= due.is_empty();
+            let current = self.stored(key, batch)?.revision;
+            if due.iter().any(|(revision, _)| *revision == current) {
+                self.delete(key, batch)?;
+                deleted += 1;
+            }
+        }
+        Ok(Outcome::Expired { deleted, skipped })
+    }
+
+    /// Keeps some entries of a key's record and may add one. Returns the removed ones.
+    fn edit(
+        &mut self,
+        key: &[u8],
+        keep: &dyn Fn((Revision, Expires)) -> bool,
+        add: Option<(Revision, Expires)>,
+        batch: &mut Batch,
+    ) -> Result<Record> {
+        let (group, state) = (self.group, &mut self.expiry);
+        if !state.used && add.is_none() {
+            return Ok(Vec::new());
+        }
+        let stored_at = keys::expiry(group, key);
+        let before = match state.records.remove(&stored_at) {
+            Some(record) => record,
+            None if !state.used => Vec::new(),
+            None => records::decode_or_default(self.read(Family::Meta, &stored_at)?)?,
+        };
+        let state = &mut self.expiry;
+        let (mut record, removed): (Record, Record) = before.into_iter().partition(|it| keep(*it));
+        removed.iter().for_each(|entry| batch.delete(Family::Meta, index_key(group, *entry)));
+        if let Some(entry) = add {
+            batch.put(Family::Meta, index_key(group, entry), key);
+            record.push(entry);
+            state.used = true;
+            if let (revision, Expires::At(deadline)) = entry {
+                state.added = state.added.into_iter().chain([[deadline, revision]]).min();
+            }
+        }
+        match record.is_empty() {
+            _ if add.is_none() && removed.is_empty() => {}
+            true => batch.delete(Family::Meta, &stored_at),
+            false => batch.put(Family::Meta, &stored_at, records::encode(&record)?),
+        }
+        state.records.insert(stored_at, record);
+        Ok(removed)
+    }
+
+    /// Reads what was not prefetched.
+    pub(in crate::partition) fn read(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
+        match self.engine.get_cached(family, key)? {
+            Some(stored) => Ok(stored),
+            None => blocking_in_place(|| self.engine.get(family, key)),
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "apply_test.rs"]
+mod tests;

@@ -1,0 +1,126 @@
+//! The leases whose home is this partition. The table mirrors records in the engine, and only apply changes it.
+//!
+//! A lease lists every partition that may hold its keys. After it has ended, its record stays until they are deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::engine::{Batch, Family, View, keys};
+use crate::partition::elapsed::deadline;
+use crate::partition::records;
+use crate::types::coordination::LeaseStep;
+use crate::types::expiry::LeaseId;
+use crate::types::{GroupId, Kind, Outcome, PartitionId, Result, limits};
+
+/// The record of a lease.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LeaseState {
+    ttl: Duration,
+    /// In microseconds of elapsed time; `None` once it has ended.
+    pub deadline: Option<u64>,
+    /// The partitions that may hold its keys.
+    pub partitions: BTreeSet<PartitionId>,
+}
+
+/// The lease table of one replica. Clones share it.
+#[derive(Clone, Default)]
+pub(in crate::partition) struct Leases(Arc<Mutex<Table>>);
+
+#[derive(Default)]
+struct Table {
+    leases: BTreeMap<LeaseId, LeaseState>,
+    /// Ended leases come first.
+    by_deadline: BTreeSet<(Option<u64>, LeaseId)>,
+    /// The ended lease that was last reported as overdue. Not replicated.
+    reported: Option<LeaseId>,
+}
+
+impl Table {
+    fn set(&mut self, lease: LeaseId, state: Option<LeaseState>) {
+        if let Some(old) = self.leases.remove(&lease) {
+            self.by_deadline.remove(&(old.deadline, lease));
+        }
+        if let Some(state) = state {
+            self.by_deadline.insert((state.deadline, lease));
+            self.leases.insert(lease, state);
+        }
+    }
+}
+
+impl Leases {
+    pub(in crate::partition) fn load(&self, view: &dyn View, group: GroupId) -> Result<()> {
+        let mut table = Table::default();
+        records::each(view, keys::lease_range(group), usize::MAX, &mut |item| {
+            let [lease] = records::numbers(&item.key)?;
+            table.set(LeaseId(lease), Some(records::decode(&item.value)?));
+            Ok(())
+        })?;
+        *self.0.lock() = table;
+        Ok(())
+    }
+
+    pub(super) fn apply(
+        &self,
+        group: GroupId,
+        lease: LeaseId,
+        step: LeaseStep,
+        now: u64,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        let refused = |kind: Kind| Ok(Outcome::Refused { code: kind.code(), revision: None });
+        let mut table = self.0.lock();
+        let mut state = match (step, table.leases.get(&lease)) {
+            (LeaseStep::Grant(_), Some(_)) => return refused(Kind::Conflict),
+            (LeaseStep::Grant(_), None) if table.leases.len() >= limits::LEASES_PER_PARTITION => {
+                return Ok(Outcome::TooManyLeases);
+            }
+            (LeaseStep::Grant(ttl), None) => {
+                LeaseState { ttl, deadline: Some(now), partitions: BTreeSet::new() }
+            }
+            (_, Some(state)) => state.clone(),
+            (_, None) => return refused(Kind::NotFound),
+        };
+        match (step, state.deadline) {
+            (LeaseStep::Forget, None) => state.partitions.clear(),
+            (LeaseStep::Grant(_) | LeaseStep::Renew, Some(_)) => {
+                state.deadline = Some(deadline(now, state.ttl));
+            }
+            (LeaseStep::Attach(partition), Some(_)) => drop(state.partitions.insert(partition)),
+            (LeaseStep::Revoke, _) => state.deadline = None,
+            (LeaseStep::Expire, Some(deadline)) if deadline <= now => state.deadline = None,
+            _ => {}
+        }
+        let (key, alive) = (keys::lease(group, lease.0), state.deadline.map(|_| state.ttl));
+        let state = Some(state).filter(|state| alive.is_some() || !state.partitions.is_empty());
+        match &state {
+            Some(state) => batch.put(Family::Meta, key, records::encode(state)?),
+            None => batch.delete(Family::Meta, key),
+        }
+        table.set(lease, state);
+        alive.map_or_else(|| refused(Kind::NotFound), |ttl| Ok(Outcome::Leased { ttl }))
+    }
+
+    pub(in crate::partition) fn len(&self) -> usize {
+        self.0.lock().leases.len()
+    }
+
+    pub(super) fn get(&self, lease: LeaseId) -> Option<LeaseState> {
+        self.0.lock().leases.get(&lease).cloned()
+    }
+
+    /// Up to `most` leases with a deadline before `now`, and as many that have ended. The latter take turns, so that those
+    /// with keys in an unavailable partition do not hold up the others.
+    pub(super) fn overdue(&self, now: u64, most: usize) -> Vec<LeaseId> {
+        let (table, first) = (&mut *self.0.lock(), (Some(0), LeaseId(0)));
+        let from = table.reported.map_or(0, |last| last.0.saturating_add(1));
+        let ended = table.by_deadline.range((None, LeaseId(from))..first).take(most);
+        let ended: Vec<LeaseId> = ended.map(|(_, lease)| *lease).collect();
+        table.reported = ended.last().copied().filter(|_| ended.len() == most);
+        let due = table.by_deadline.range(first..(Some(now), LeaseId(0))).take(most);
+        due.map(|(_, lease)| *lease).chain(ended).collect()
+    }
+}

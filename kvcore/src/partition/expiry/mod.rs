@@ -1,0 +1,19 @@
+//! A partition's share of TTLs, leases and locks. ADR 0021 describes the mechanisms.
+//!
+//! - `apply` keeps the expiry records of keys, and deletes keys that are due. It is deterministic.
+//! - `leases` is the replicated table of the leases whose home is this partition.
+//! - `sweep` finds due keys at the leader and proposes their deletion.
+//! - `waiters` queues requests for a held lock at the leader. It is advisory and not replicated.
+//!
+//! Values are stored as ever. An expiry applies to one revision of a key, so a plain put clears it without reading.
+
+pub(super) mod apply;
+pub(super) mod leases;
+mod sweep;
+mod waiters;
+
+pub use apply::Expires;
+pub use leases::LeaseState;
+pub use sweep::Attaching;
+pub(super) use sweep::Sweeper;
+pub(super) use waiters::Waiters;

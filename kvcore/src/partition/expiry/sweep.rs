@@ -1,0 +1,227 @@
+//! The leader's side of expiry: finds keys and leases that are due, and proposes their deletion in bounded steps.
+//!
+//! The leader's estimate of the time only selects candidates. Apply decides, so any leader can continue.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::apply::{Earliest, State};
+use super::leases::{LeaseState, Leases};
+use crate::engine::{Family, keys};
+use crate::partition::elapsed::Stamper;
+use crate::partition::records;
+use crate::partition::replica::Replica;
+use crate::partition::transactions::TURN_WAIT;
+use crate::types::coordination::Coordination;
+use crate::types::expiry::LeaseId;
+use crate::types::transaction::Access;
+use crate::types::{Error, Outcome, Result};
+
+/// Keys, and their bytes, per command.
+const KEYS: usize = 1000;
+const KEY_BYTES: usize = 256 * 1024;
+/// A new leader ends no lease for this long, so that holders can find it and renew.
+const GRACE: Duration = Duration::from_secs(3);
+/// How long a command waits for transactions that have locked its keys, and how often a release looks again.
+const LOCK_WAIT: Duration = Duration::from_millis(20);
+
+type Attachments = Arc<Mutex<BTreeSet<(LeaseId, u64)>>>;
+
+/// What a replica keeps for expiry besides the replicated state.
+pub(in crate::partition) struct Sweeper {
+    stamper: Stamper,
+    earliest: Earliest,
+    leases: Leases,
+    /// Held while due keys are deleted.
+    running: tokio::sync::Mutex<()>,
+    /// The last term in which this replica was seen to lead, and since when.
+    leading: Mutex<Option<(u64, Instant)>>,
+    attaching: Attachments,
+    serial: AtomicU64,
+}
+
+/// A write that is about to put keys under a lease. The release of that lease waits until this is dropped.
+pub struct Attaching(Attachments, (LeaseId, u64));
+
+impl Drop for Attaching {
+    fn drop(&mut self) {
+        self.0.lock().remove(&self.1);
+    }
+}
+
+/// The part of the deadline index that a sweep has yet to clear. It is handed back when the sweep ends or is cancelled.
+struct Uncleared<'a>(&'a Earliest, Option<[u64; 2]>);
+
+impl Drop for Uncleared<'_> {
+    fn drop(&mut self) {
+        self.0.lower(self.1);
+    }
+}
+
+impl Sweeper {
+    pub(in crate::partition) fn new(state: &State, stamper: Stamper) -> Sweeper {
+        Sweeper {
+            stamper,
+            earliest: state.earliest.clone(),
+            leases: state.leases.clone(),
+            running: tokio::sync::Mutex::default(),
+            leading: Mutex::default(),
+            attaching: Arc::default(),
+            serial: AtomicU64::default(),
+        }
+    }
+}
+
+impl Replica {
+    /// Whether any key or lease here may have a deadline.
+    pub fn has_deadlines(&self) -> bool {
+        self.sweeper.earliest.0.lock().is_some() || self.leases() > 0
+    }
+
+    /// The number of leases whose home is this partition.
+    pub fn leases(&self) -> usize {
+        self.sweeper.leases.len()
+    }
+
+    /// The time until a deadline.
+    pub fn time_until(&self, deadline: u64) -> Duration {
+        Duration::from_micros(deadline.saturating_sub(self.sweeper.stamper.now()))
+    }
+
+    /// Whether [`expire_keys`](Replica::expire_keys) has anything to do.
+    pub fn expiry_is_due(&self) -> bool {
+        let earliest = *self.sweeper.earliest.0.lock();
+        earliest.is_some_and(|[deadline, _]| self.time_until(deadline).is_zero())
+            || self.has_deadlines() && self.sweeper.stamper.tick_is_due()
+    }
+
+    /// Logs the time.
+    ///
+    /// # Errors
+    /// As [`write`](Replica::write).
+    pub async fn tick(&self) -> Result<()> {
+        self.submit(Coordination::Expire { keys: Vec::new(), ended: None }).await?.into_result()?;
+        Ok(())
+    }
+
+    /// Deletes the keys whose TTL is over, and counts them in `expired`.
+    ///
+    /// # Errors
+    /// As [`write`](Replica::write) and [`read`](Replica::read).
+    pub async fn expire_keys(&self, expired: &AtomicU64) -> Result<()> {
+        let (sweeper, group) = (&self.sweeper, self.group().tag().group);
+        let _running = sweeper.running.lock().await;
+        let mut uncleared = Uncleared(&sweeper.earliest, sweeper.earliest.0.lock().take());
+        if let Some(from) = uncleared.1 {
+            let later = keys::by_deadline(group, [sweeper.stamper.now().saturating_add(1), 0]);
+            let due = keys::by_deadline(group, from)..later.clone();
+            let mut first = self.clear(due, None, expired).await?;
+            if first.is_none() {
+                let rest = later..keys::by_deadline(group, [u64::MAX; 2]);
+                first = self.index(rest, 1).await?.pop().map(|(key, _)| key);
+            }
+            uncleared.1 = first.map(|key| records::numbers(&key)).transpose()?;
+        }
+        drop(uncleared);
+        if self.has_deadlines() && sweeper.stamper.tick_is_due() {
+            self.tick().await?;
+        }
+        Ok(())
+    }
+
+    /// Proposes the expiry of the keys in a range of an index. Returns the first index record that may be left.
+    async fn clear(
+        &self,
+        mut range: Range<Vec<u8>>,
+        ended: Option<LeaseId>,
+        expired: &AtomicU64,
+    ) -> Result<Option<Bytes>> {
+        let mut left = None;
+        loop {
+            let (index, keys): (Vec<_>, Vec<_>) =
+                self.index(range.clone(), KEYS).await?.into_iter().unzip();
+            let Some(last) = index.last() else { return Ok(left) };
+            range.start = [last.as_ref(), &[0]].concat();
+            let priority = self.new_priority();
+            let _release = self.reservations.release_on_drop(priority);
+            let writes = || keys.iter().map(|key| Access::Write(key));
+            if self.locks.blocks(writes()) {
+                // Otherwise a steady stream of transactions could keep a key locked for ever.
+                self.reserve(priority, writes().collect(), LOCK_WAIT, TURN_WAIT).await;
+            }
+            let command = Coordination::Expire { keys: keys.clone(), ended };
+            let Outcome::Expired { deleted, skipped } =
+                self.submit(command).await?.into_result()?
+            else {
+                return Err(Error::internal("unexpected outcome of an expiry"));
+            };
+            expired.fetch_add(deleted.into(), Ordering::Relaxed);
+            keys.iter().for_each(|key| self.waiters.wake(key));
+            if skipped && left.is_none() {
+                left = index.first().cloned();
+            }
+        }
+    }
+
+    async fn index(&self, range: Range<Vec<u8>>, most: usize) -> Result<Vec<(Bytes, Bytes)>> {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+        let view = self.group().look(|| self.engine.view())?;
+        let page =
+            self.readers.read(move || view.scan(Family::Meta, range, false, most, KEY_BYTES));
+        self.sound(page.await)
+    }
+
+    /// The record of a lease, as applied here.
+    pub fn lease_state(&self, lease: LeaseId) -> Option<LeaseState> {
+        self.sweeper.leases.get(lease)
+    }
+
+    /// Leases that should be ended, or whose keys remain to be deleted: up to `most` of each.
+    pub fn overdue_leases(&self, most: usize) -> Vec<LeaseId> {
+        let Some(term) = self.group().leads_in() else { return Vec::new() };
+        let mut leading = self.sweeper.leading.lock();
+        leading.take_if(|(seen, _)| *seen != term);
+        let (_, since) = *leading.get_or_insert_with(|| (term, Instant::now()));
+        let settled = since.elapsed() >= GRACE || self.group().leads_alone_in(term);
+        self.sweeper.leases.overdue(if settled { self.sweeper.stamper.now() } else { 0 }, most)
+    }
+
+    /// Announces a write under a lease. Call it before asking the lease's home whether the lease is alive.
+    pub fn begin_attaching(&self, lease: LeaseId) -> Attaching {
+        let entry = (lease, self.sweeper.serial.fetch_add(1, Ordering::SeqCst));
+        self.sweeper.attaching.lock().insert(entry);
+        Attaching(self.sweeper.attaching.clone(), entry)
+    }
+
+    /// Deletes all keys of a lease that has ended, and counts them in `expired`. None can be added afterwards: a write that
+    /// found the lease alive has been applied by now, or is refused because its term is over.
+    ///
+    /// # Errors
+    /// As [`expire_keys`](Replica::expire_keys).
+    pub async fn release_lease(&self, lease: LeaseId, expired: &AtomicU64) -> Result<()> {
+        let term = self.term()?;
+        let earlier = (lease, 0)..(lease, self.sweeper.serial.load(Ordering::SeqCst));
+        while self.sweeper.attaching.lock().range(earlier.clone()).next().is_some() {
+            tokio::time::sleep(LOCK_WAIT).await;
+        }
+        self.catch_up().await?;
+        if self.term()? != term {
+            return Err(self.not_the_leader());
+        }
+        let group = self.group().tag().group;
+        let all = keys::by_lease(group, [lease.0, 0])..keys::by_lease(group, [lease.0, u64::MAX]);
+        while self.clear(all.clone(), Some(lease), expired).await?.is_some() {
+            tokio::time::sleep(LOCK_WAIT).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,223 @@
+//! Journals changes in the batch that applies them.
+//!
+//! Changes are stored in chunks, each under the position of its last change. Of several writes to a key in one command,
+//! only the last is journaled, because no reader can see the others.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::feed::{Feed, Subscription};
+use crate::engine::{Batch, Family, View, keys};
+use crate::partition::records;
+use crate::types::watch::{Filter, Filters, Journaled};
+use crate::types::{GroupId, Outcome, Result, Revision};
+
+/// A chunk takes no further change above this size.
+const CHUNK_BYTES: usize = 32 * 1024;
+/// What a chunk counts besides its bytes.
+const CHUNK_OVERHEAD: u64 = 128;
+
+/// The journal's counters.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::partition) struct Header {
+    /// The last position that was assigned.
+    pub(super) position: u64,
+    /// Changes up to this position may have been trimmed.
+    pub(super) floor: u64,
+    /// The bytes that trimming keeps.
+    budget: u64,
+}
+
+impl Header {
+    pub(super) fn read(view: &dyn View, group: GroupId) -> Result<Header> {
+        records::decode_or_default(view.get(Family::Meta, &keys::journal_header(group))?)
+    }
+}
+
+/// The changes in a chunk.
+pub(in crate::partition) fn changes(mut chunk: &[u8]) -> Result<Vec<Journaled<&[u8]>>> {
+    let mut changes = Vec::new();
+    while !chunk.is_empty() {
+        let (change, rest) = postcard::take_from_bytes(chunk).map_err(records::corrupt)?;
+        changes.push(change);
+        chunk = rest;
+    }
+    Ok(changes)
+}
+
+/// The journal, as apply sees it.
+pub(in crate::partition) struct Journal {
+    group: GroupId,
+    pub(in crate::partition) feed: Feed,
+    header: Header,
+    /// The header as last put into a batch.
+    stored: Header,
+    /// Whether there is any subscription.
+    watched: bool,
+    /// The position and the size of each chunk, and their total size.
+    chunks: VecDeque<(u64, u64)>,
+    bytes: u64,
+    /// The changes of the current command, which have no positions yet.
+    command: Vec<Journaled>,
+    /// The chunk that is being filled.
+    open: Vec<u8>,
+    /// The chunks in the batch under construction.
+    unwritten: Vec<Bytes>,
+}
+
+impl Journal {
+    pub(in crate::partition) fn new(group: GroupId, feed: Feed) -> Journal {
+        Journal {
+            group,
+            feed,
+            header: Header::default(),
+            stored: Header::default(),
+            watched: false,
+            chunks: VecDeque::new(),
+            bytes: 0,
+            command: Vec::new(),
+            open: Vec::new(),
+            unwritten: Vec::new(),
+        }
+    }
+
+    pub(in crate::partition) fn load(&mut self, view: &dyn View, revision: Revision) -> Result<()> {
+        let group = self.group;
+        *self = Journal::new(group, self.feed.clone());
+        self.header = Header::read(view, group)?;
+        self.stored = self.header;
+        let mut subscriptions = Filters::default();
+        records::each(view, keys::subscription_range(group), usize::MAX, &mut |item| {
+            let (filter, start): (Filter, u64) = records::decode(&item.value)?;
+            subscriptions.insert(filter, Subscription::new(start));
+            Ok(())
+        })?;
+        self.watched = subscriptions.len() > 0;
+        records::each(view, keys::journal_from(group, 0), 0, &mut |item| {
+            let [position] = records::numbers(&item.key)?;
+            self.note_chunk(position, item.length);
+            Ok(())
+        })?;
+        self.feed.replace(subscriptions, self.header, revision);
+        Ok(())
+    }
+
+    /// Whether changes to a key are journaled.
+    pub(in crate::partition) fn watches(&self, key: &[u8]) -> bool {
+        self.watched && self.feed.lock().subscriptions.matches(key)
+    }
+
+    /// Notes a put, or without a value a delete, if the key is watched.
+    pub(in crate::partition) fn note(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        revision: Revision,
+    ) {
+        if self.watches(key) {
+            let (key, value) = (Bytes::copy_from_slice(key), value.map(Bytes::copy_from_slice));
+            self.command.push(Journaled { position: 0, revision, key, value });
+        }
+    }
+
+    pub(in crate::partition) fn end_command(&mut self, batch: &mut Batch) -> Result<()> {
+        if self.command.is_empty() {
+            return Ok(());
+        }
+        let (mut changes, mut later) = (std::mem::take(&mut self.command), BTreeSet::new());
+        changes.reverse();
+        changes.retain(|change| later.insert(change.key.clone()));
+        for mut change in changes.into_iter().rev() {
+            self.header.position += 1;
+            change.position = self.header.position;
+            self.open.extend_from_slice(&records::encode(&change)?);
+            if self.open.len() >= CHUNK_BYTES {
+                self.close_chunk(batch);
+            }
+        }
+        Ok(())
+    }
+
+    pub(in crate::partition) fn end_entry(&mut self, batch: &mut Batch) -> Result<()> {
+        if self.header == self.stored {
+            return Ok(());
+        }
+        self.close_chunk(batch);
+        while let Some(&(position, bytes)) = self.chunks.front()
+            && (!self.watched || self.bytes - bytes >= self.header.budget)
+        {
+            batch.delete(Family::Meta, keys::journal_from(self.group, position).start);
+            self.chunks.pop_front();
+            (self.bytes, self.header.floor) = (self.bytes - bytes, position);
+        }
+        batch.put(Family::Meta, keys::journal_header(self.group), records::encode(&self.header)?);
+        self.stored = self.header;
+        Ok(())
+    }
+
+    fn close_chunk(&mut self, batch: &mut Batch) {
+        if !self.open.is_empty() {
+            let (position, chunk) = (self.header.position, std::mem::take(&mut self.open));
+            batch.put(Family::Meta, keys::journal_from(self.group, position).start, &chunk);
+            self.note_chunk(position, chunk.len());
+            self.unwritten.push(chunk.into());
+        }
+    }
+
+    fn note_chunk(&mut self, position: u64, length: usize) {
+        let bytes = length as u64 + CHUNK_OVERHEAD;
+        self.chunks.push_back((position, bytes));
+        self.bytes += bytes;
+    }
+
+    /// Takes a position without a change, so that cursors before and after this point differ.
+    fn skip_position(&mut self, batch: &mut Batch) -> u64 {
+        self.close_chunk(batch);
+        self.header.position += 1;
+        self.header.position
+    }
+
+    pub(in crate::partition) fn subscribe(
+        &mut self,
+        filter: &Filter<&[u8]>,
+        journal_bytes: u64,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        self.header.budget = journal_bytes;
+        let existed = self.feed.lock().subscriptions.get_mut(filter).is_some();
+        if !existed {
+            let (filter, start) = (filter.copied(), self.skip_position(batch));
+            let record = records::encode(&(&filter, start))?;
+            batch.put(
+                Family::Meta,
+                keys::subscription(self.group, filter.exact, &filter.key),
+                record,
+            );
+            self.feed.lock().subscribe(filter, start);
+            self.watched = true;
+        }
+        Ok(Outcome::Found(existed))
+    }
+
+    pub(in crate::partition) fn unsubscribe(
+        &mut self,
+        filters: &[Filter<&[u8]>],
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        self.skip_position(batch);
+        let mut shared = self.feed.lock();
+        for filter in filters.iter().filter(|filter| shared.unsubscribe(filter)) {
+            batch.delete(Family::Meta, keys::subscription(self.group, filter.exact, filter.key));
+        }
+        self.watched = shared.subscriptions.len() > 0;
+        Ok(Outcome::Found(true))
+    }
+
+    /// Publishes the batch that has just been written.
+    pub(in crate::partition) fn written(&mut self, revision: Revision) {
+        let chunks = std::mem::take(&mut self.unwritten);
+        self.feed.publish(self.header, revision, self.bytes, chunks);
+    }
+}

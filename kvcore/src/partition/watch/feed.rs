@@ -1,0 +1,142 @@
+//! What apply shares with the readers of the journal.
+//!
+//! Subscriptions change when they are applied, so they are never older than a view of the engine. The end of the journal
+//! is published when its batch is written. A poll that waits here has missed no change up to the published position.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::apply::{Header, changes};
+use crate::types::Revision;
+use crate::types::watch::{Filter, Filters};
+
+/// What a subscription counts besides its key.
+const SUBSCRIPTION_OVERHEAD: usize = 128;
+
+/// The shared state of one replica. Clones share it.
+#[derive(Clone, Default)]
+pub(in crate::partition) struct Feed(Arc<Mutex<Shared>>);
+
+#[derive(Default)]
+pub(super) struct Shared {
+    pub(super) subscriptions: Filters<Subscription>,
+    /// Their total weight.
+    pub(super) weight: usize,
+    /// The journal's header, the partition's revision and the journal's size, as last written.
+    pub(super) header: Header,
+    pub(super) revision: Revision,
+    pub(super) bytes: u64,
+    pub(super) waiting: BTreeMap<u64, Waiting>,
+    pub(super) last_poll: u64,
+    /// The term in which the use of subscriptions is being tracked, and when unused ones were last looked for.
+    pub(super) tracked: Option<(u64, Instant)>,
+}
+
+/// A subscription. Only `start` is replicated.
+pub(super) struct Subscription {
+    /// Matching changes after this position are journaled.
+    pub(super) start: u64,
+    /// When it was last used at this replica, and the journal's position then.
+    pub(super) used: Option<(Instant, u64)>,
+    /// Whether its end has been proposed.
+    pub(super) ending: bool,
+}
+
+impl Subscription {
+    pub(super) fn new(start: u64) -> Subscription {
+        Subscription { start, used: None, ending: false }
+    }
+}
+
+/// A poll that waits for a change.
+pub(super) struct Waiting {
+    pub(super) filters: Arc<Filters<()>>,
+    /// The most that it takes, in bytes of chunks.
+    pub(super) bytes: usize,
+    /// Gets a position, and the chunks up to it that may matter.
+    pub(super) wake: oneshot::Sender<(u64, Arc<[Bytes]>)>,
+}
+
+pub(super) fn weight(key: &[u8]) -> usize {
+    SUBSCRIPTION_OVERHEAD + key.len()
+}
+
+impl Shared {
+    pub(super) fn subscribe(&mut self, filter: Filter, start: u64) {
+        self.weight += weight(&filter.key);
+        self.subscriptions.insert(filter, Subscription::new(start));
+    }
+
+    /// False if there is no such subscription.
+    pub(super) fn unsubscribe(&mut self, filter: &Filter<&[u8]>) -> bool {
+        let existed = self.subscriptions.remove(filter).is_some();
+        if existed {
+            self.weight -= weight(filter.key);
+            self.end_polls();
+        }
+        existed
+    }
+
+    /// Answers all waiting polls, without changes.
+    pub(super) fn end_polls(&mut self) {
+        for waiting in std::mem::take(&mut self.waiting).into_values() {
+            drop(waiting.wake.send((self.header.position, Arc::default())));
+        }
+    }
+}
+
+impl Feed {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock()
+    }
+
+    /// Replaces everything by what was loaded.
+    pub(super) fn replace(
+        &self,
+        mut subscriptions: Filters<Subscription>,
+        header: Header,
+        revision: Revision,
+    ) {
+        let weight = subscriptions.iter_mut().map(|(filter, _)| weight(filter.key)).sum();
+        let mut shared = self.lock();
+        shared.end_polls();
+        let last_poll = shared.last_poll;
+        *shared =
+            Shared { subscriptions, weight, header, revision, last_poll, ..Shared::default() };
+    }
+
+    /// Publishes a written batch, and hands its chunks to the polls that wait for one of its keys.
+    pub(super) fn publish(
+        &self,
+        header: Header,
+        revision: Revision,
+        bytes: u64,
+        chunks: Vec<Bytes>,
+    ) {
+        let mut shared = self.lock();
+        let before = std::mem::replace(&mut shared.header, header).position;
+        (shared.revision, shared.bytes) = (revision, bytes);
+        if chunks.is_empty() || shared.waiting.is_empty() {
+            return;
+        }
+        let (size, chunks) =
+            (chunks.iter().map(Bytes::len).sum::<usize>(), Arc::<[_]>::from(chunks));
+        let all: Vec<_> = chunks.iter().flat_map(|chunk| changes(chunk)).flatten().collect();
+        let concerned = |_: &u64, waiting: &mut Waiting| {
+            all.iter().any(|change| waiting.filters.matches(change.key))
+        };
+        let woken: Vec<_> = shared.waiting.extract_if(.., concerned).collect();
+        drop(shared);
+        for (_, waiting) in woken {
+            drop(waiting.wake.send(match size <= waiting.bytes {
+                true => (header.position, chunks.clone()),
+                false => (before, Arc::default()),
+            }));
+        }
+    }
+}

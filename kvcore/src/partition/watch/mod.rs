@@ -1,0 +1,15 @@
+//! A partition's share of watches. ADR 0022 describes the mechanism.
+//!
+//! - `apply` journals the changes that match a subscription, and trims the journal. It is deterministic.
+//! - `feed` is what apply shares with readers: the subscriptions, the end of the journal, and the polls that wait there.
+//! - `poll` serves subscriptions and polls at the leader, and ends unused subscriptions.
+//!
+//! The journal is replicated state, so a position means the same on every replica.
+
+pub(super) mod apply;
+mod feed;
+mod poll;
+
+pub(super) use apply::Journal;
+pub(super) use feed::Feed;
+pub use poll::{Polled, Subscribed};

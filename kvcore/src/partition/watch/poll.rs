@@ -1,0 +1,277 @@
+//! Serves watches at the leader: subscribes, reads the journal, and ends subscriptions that nobody can resume.
+//!
+//! The journal holds only committed changes, so a poll needs no read barrier, except to report a missing subscription.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::apply::{Header, changes};
+use super::feed::{Feed, Shared, Waiting, weight};
+use crate::engine::{Family, Measure, keys};
+use crate::partition::records;
+use crate::partition::replica::Replica;
+use crate::types::coordination::Coordination;
+use crate::types::watch::{Filter, Filters, Journaled};
+use crate::types::{Error, Kind, Result, Revision, limits};
+
+/// A subscription that no poll has named for this long is unused. Unused ones are looked for as often.
+const UNUSED: Duration = Duration::from_secs(60);
+/// The weight of the subscriptions that one command ends.
+const ENDED_BYTES: usize = 256 * 1024;
+
+/// The point at which a subscription was known to be active.
+pub struct Subscribed {
+    /// The journal's position.
+    pub position: u64,
+    /// The partition's revision at that position.
+    pub revision: Revision,
+    /// The lowest position from which a watch can resume.
+    pub oldest: u64,
+}
+
+/// The answer to a poll.
+#[derive(Default)]
+pub struct Polled {
+    /// The matching changes up to `position`, in order.
+    pub changes: Vec<Journaled>,
+    /// Where the next poll continues.
+    pub position: u64,
+    /// The filters, by index, whose history is incomplete, each with the lowest position from which it can resume.
+    pub incomplete: Vec<(u32, u64)>,
+}
+
+/// Removes a waiting poll whose request ends.
+struct Registered<'a>(&'a Feed, u64);
+
+impl Drop for Registered<'_> {
+    fn drop(&mut self) {
+        self.0.lock().waiting.remove(&self.1);
+    }
+}
+
+impl Shared {
+    /// Notes the use of the filters, and lists those whose history after a position is incomplete.
+    fn incomplete(&mut self, filters: &[Filter], after: u64, floor: u64) -> Vec<(u32, u64)> {
+        let used = Some((Instant::now(), self.header.position));
+        let oldest = filters.iter().map(|filter| match self.subscriptions.get_mut(filter) {
+            Some(subscription) => {
+                subscription.used = used;
+                subscription.start.max(floor)
+            }
+            None => u64::MAX,
+        });
+        (0..).zip(oldest).filter(|(_, oldest)| *oldest > after).collect()
+    }
+
+    /// The current point, if the filter's subscription has been written and is not being ended.
+    fn subscribed(&mut self, filter: &Filter) -> Option<Subscribed> {
+        let Header { position, floor, .. } = self.header;
+        let subscription = self.subscriptions.get_mut(filter)?;
+        subscription.used = Some((Instant::now(), position));
+        let oldest = subscription.start.max(floor);
+        (oldest <= position && !subscription.ending).then_some(Subscribed {
+            position,
+            revision: self.revision,
+            oldest,
+        })
+    }
+
+    /// Selects the unused subscriptions that were last used before a position, least recently used first.
+    fn select_unused(&mut self, before: u64) -> Vec<Filter> {
+        let mut unused: Vec<_> = (self.subscriptions.iter_mut())
+            .filter(|(_, it)| it.used.is_none_or(|(at, to)| at.elapsed() >= UNUSED && to < before))
+            .collect();
+        unused.sort_by_key(|(_, subscription)| (subscription.used, subscription.start));
+        let mut bytes = 0;
+        let selected = unused.into_iter().map_while(|(filter, subscription)| {
+            bytes += weight(filter.key);
+            subscription.ending |= bytes <= ENDED_BYTES;
+            (bytes <= ENDED_BYTES).then(|| filter.copied())
+        });
+        selected.collect()
+    }
+}
+
+/// The changes after a position that match the filters.
+fn matching(chunks: &[Bytes], filters: &Filters<()>, after: u64) -> Result<Vec<Journaled>> {
+    let mut found = Vec::new();
+    for chunk in chunks {
+        for Journaled { position, revision, key, value } in changes(chunk)? {
+            if position > after && filters.matches(key) {
+                let (key, value) = (chunk.slice_ref(key), value.map(|it| chunk.slice_ref(it)));
+                found.push(Journaled { position, revision, key, value });
+            }
+        }
+    }
+    Ok(found)
+}
+
+impl Replica {
+    /// Makes sure that changes that match a filter are journaled. `admit` is asked before anything is written.
+    ///
+    /// # Errors
+    /// `Overloaded` if there are too many subscriptions in use; as [`write`](Replica::write) and `admit`.
+    pub async fn subscribe(
+        &self,
+        filter: &Filter,
+        journal_bytes: u64,
+        admit: impl FnOnce() -> Result<()>,
+    ) -> Result<Subscribed> {
+        self.catch_up().await?;
+        if let Some(subscribed) = self.feed.lock().subscribed(filter) {
+            return Ok(subscribed);
+        }
+        admit()?;
+        if self.feed.lock().weight >= limits::SUBSCRIPTION_BYTES {
+            let unused = self.feed.lock().select_unused(u64::MAX);
+            if unused.is_empty() {
+                let message = "too many different keys and prefixes are watched; watch a common prefix instead";
+                return Err(Error::new(Kind::Overloaded, message)
+                    .with("subscriptions", self.watch_counts().0));
+            }
+            self.unsubscribe(unused).await?;
+        }
+        let subscribe = Coordination::Subscribe { filter: filter.copied(), journal_bytes };
+        self.submit(subscribe).await?.into_result()?;
+        let mut shared = self.feed.lock();
+        shared.subscriptions.get_mut(filter).into_iter().for_each(|it| it.ending = false);
+        shared.subscribed(filter).ok_or_else(|| {
+            Error::new(Kind::Unavailable, "the subscription was ended at the same time; retry")
+        })
+    }
+
+    async fn unsubscribe(&self, filters: Vec<Filter>) -> Result<()> {
+        self.submit(Coordination::Unsubscribe(filters)).await?.into_result().map(drop)
+    }
+
+    /// Whether it is time for [`end_unused_subscriptions`](Replica::end_unused_subscriptions).
+    pub fn subscriptions_are_due(&self) -> bool {
+        let Some(term) = self.group().leads_in() else { return false };
+        let shared = &mut *self.feed.lock();
+        match shared.tracked {
+            Some((tracked, at)) if tracked == term => shared.weight > 0 && at.elapsed() >= UNUSED,
+            _ => {
+                // An earlier leader may have served any of them until now.
+                let used = Some((Instant::now(), shared.header.position));
+                shared.subscriptions.iter_mut().for_each(|(_, it)| it.used = used);
+                shared.tracked = Some((term, Instant::now()));
+                false
+            }
+        }
+    }
+
+    /// Ends the subscriptions whose last use has been trimmed from the journal, so that no cursor of theirs can resume.
+    ///
+    /// # Errors
+    /// As [`write`](Replica::write).
+    pub async fn end_unused_subscriptions(&self) -> Result<()> {
+        loop {
+            let unused = {
+                let shared = &mut *self.feed.lock();
+                shared.tracked.iter_mut().for_each(|(_, at)| *at = Instant::now());
+                let used = (Instant::now(), shared.header.position);
+                shared.subscriptions.iter_mut().for_each(|(_, it)| _ = it.used.get_or_insert(used));
+                shared.select_unused(shared.header.floor)
+            };
+            if unused.is_empty() {
+                return Ok(());
+            }
+            self.unsubscribe(unused).await?;
+        }
+    }
+
+    /// The changes after a position that match one of the filters, from about `bytes` of the journal. If there are none,
+    /// it waits for up to `wait`.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn poll(
+        &self,
+        filters: &[Filter],
+        mut after: u64,
+        bytes: usize,
+        wait: Duration,
+    ) -> Result<Polled> {
+        let (deadline, mut set) = (Instant::now() + wait, Filters::default());
+        filters.iter().for_each(|filter| set.insert(filter.clone(), ()));
+        let (set, (wake, mut woken)) = (Arc::new(set), oneshot::channel());
+        let registered = loop {
+            {
+                let mut shared = self.feed.lock();
+                if after >= shared.header.position
+                    && shared.incomplete(filters, after, 0).is_empty()
+                {
+                    shared.last_poll += 1;
+                    let id = shared.last_poll;
+                    shared.waiting.insert(id, Waiting { filters: set.clone(), bytes, wake });
+                    break Registered(&self.feed, id);
+                }
+            }
+            let (mut polled, mut more) = self.read_journal(filters, &set, after, bytes).await?;
+            if polled.incomplete.iter().any(|(_, oldest)| *oldest == u64::MAX) {
+                // This replica may not have applied the subscription yet.
+                self.catch_up().await?;
+                (polled, more) = self.read_journal(filters, &set, after, bytes).await?;
+            }
+            let empty = polled.changes.is_empty() && polled.incomplete.is_empty();
+            if more || !empty || Instant::now() >= deadline {
+                return Ok(polled);
+            }
+            after = polled.position;
+        };
+        if !wait.is_zero()
+            && let Ok(Ok((position, chunks))) = tokio::time::timeout_at(deadline, &mut woken).await
+        {
+            let changes = matching(&chunks, &set, after)?;
+            return Ok(Polled { changes, position: position.max(after), incomplete: Vec::new() });
+        }
+        let mut shared = self.feed.lock();
+        // If it was woken at the last moment, the next poll gets those changes.
+        let missed_nothing = shared.waiting.remove(&registered.1).is_some();
+        let position = if missed_nothing { shared.header.position.max(after) } else { after };
+        drop(shared);
+        Ok(Polled { position, ..Polled::default() })
+    }
+
+    /// Reads one page of the journal, and says whether there is more.
+    async fn read_journal(
+        &self,
+        filters: &[Filter],
+        set: &Arc<Filters<()>>,
+        after: u64,
+        bytes: usize,
+    ) -> Result<(Polled, bool)> {
+        let (group, set) = (self.group().tag().group, set.clone());
+        let view = self.group().look(|| self.engine.view())?;
+        let read = self.readers.read(move || {
+            let header = Header::read(view.as_ref(), group)?;
+            let rest = keys::journal_from(group, after.saturating_add(1));
+            let page =
+                view.page(Family::Meta, rest, false, Measure::of(limits::PAGE_PAIRS, bytes))?;
+            let [position] = match page.items.last().filter(|_| page.more) {
+                Some(last) => records::numbers(&last.key)?,
+                None => [header.position.max(after)],
+            };
+            let chunks: Vec<Bytes> = page.items.into_iter().map(|item| item.value).collect();
+            Ok((matching(&chunks, &set, after)?, position, header.floor, page.more))
+        });
+        let (changes, position, floor, more) = self.sound(read.await)?;
+        let incomplete = self.feed.lock().incomplete(filters, after, floor);
+        Ok((Polled { changes, position, incomplete }, more))
+    }
+
+    /// Answers the polls that wait here, so that their clients look for the leader.
+    pub fn end_polls(&self) {
+        self.feed.lock().end_polls();
+    }
+
+    /// The number of subscriptions, the number of waiting polls, and the size of the journal in bytes.
+    pub fn watch_counts(&self) -> (usize, usize, u64) {
+        let shared = self.feed.lock();
+        (shared.subscriptions.len(), shared.waiting.len(), shared.bytes)
+    }
+}

@@ -1,0 +1,268 @@
+//! Conversions of commands and their outcomes.
+
+use std::time::Duration;
+
+use super::coordination::{self, expiries, expiries_to_wire, millis};
+use super::required;
+use crate::rpc::message::{self, commit_check, execute, executed, outcome};
+use crate::types::transaction::{Check, Part, Priority};
+use crate::types::{
+    Change, Command, Epoch, Error, Kind, Mutation, Outcome, PartitionId, Result, SessionId,
+};
+
+/// A command as it is sent.
+impl From<Command> for message::Execute {
+    fn from(command: Command) -> message::Execute {
+        let operation = match command.mutation {
+            Mutation::Put { key, value, if_revision } => {
+                Some(execute::Operation::Put(message::Put { key, value, if_revision }))
+            }
+            Mutation::Delete { key, if_revision } => {
+                Some(execute::Operation::Delete(message::Delete { key, if_revision }))
+            }
+            Mutation::Batch { changes } => Some(execute::Operation::Batch(message::Batch {
+                // Whoever sends it knows where it goes.
+                partition: 0,
+                changes: changes.into_iter().map(message::Change::from).collect(),
+            })),
+            Mutation::Increment { key, by } => {
+                Some(execute::Operation::Increment(message::Increment { key, by }))
+            }
+            Mutation::Commit { part, priority, .. } if part.expiries.is_empty() => {
+                Some(execute::Operation::Commit(commit(part, priority)))
+            }
+            Mutation::Commit { part, priority, .. } => {
+                Some(execute::Operation::CommitExpiring(commit(part, priority)))
+            }
+            Mutation::Coordinate(command) => coordination::to_wire(command),
+            // Not commands of clients: they travel in `Participate`.
+            Mutation::Prepare { .. } | Mutation::Complete { .. } => None,
+        };
+        message::Execute {
+            session: command.session.0,
+            sequence: command.sequence,
+            lowest_unanswered: command.lowest_unanswered,
+            not_after_ms: command.not_after_ms,
+            hops: 0,
+            operation,
+        }
+    }
+}
+
+/// A command as it arrives: `InvalidArgument` if the operation is a read, or none that is known.
+impl TryFrom<message::Execute> for Command {
+    type Error = Error;
+
+    fn try_from(execute: message::Execute) -> Result<Command> {
+        let mutation = match required(execute.operation, "operation")? {
+            execute::Operation::Put(message::Put { key, value, if_revision }) => {
+                Mutation::Put { key, value, if_revision }
+            }
+            execute::Operation::Delete(message::Delete { key, if_revision }) => {
+                Mutation::Delete { key, if_revision }
+            }
+            execute::Operation::Batch(message::Batch { changes, .. }) => {
+                Mutation::Batch { changes: changes.into_iter().map(Change::from).collect() }
+            }
+            execute::Operation::Increment(message::Increment { key, by }) => {
+                Mutation::Increment { key, by }
+            }
+            execute::Operation::Coordinate(coordinate) => {
+                Mutation::Coordinate(coordination::from_wire(coordinate)?)
+            }
+            execute::Operation::Commit(commit) | execute::Operation::CommitExpiring(commit) => {
+                Mutation::Commit {
+                    part: part_of(&commit)?,
+                    votes: None,
+                    priority: commit.priority.map(Into::into),
+                }
+            }
+            execute::Operation::Reserve(_)
+            | execute::Operation::Participate(_)
+            | execute::Operation::Get(_)
+            | execute::Operation::GetMany(_)
+            | execute::Operation::Scan(_) => {
+                return Err(Error::new(
+                    Kind::InvalidArgument,
+                    "expected a write operation, got a read",
+                ));
+            }
+        };
+        Ok(Command {
+            session: SessionId(execute.session),
+            sequence: execute.sequence,
+            lowest_unanswered: execute.lowest_unanswered,
+            not_after_ms: execute.not_after_ms,
+            mutation,
+        })
+    }
+}
+
+fn commit(part: Part, priority: Option<Priority>) -> message::Commit {
+    let checks = part.checks.into_iter().map(|(_, check)| message::CommitCheck {
+        check: Some(match check {
+            Check::Revision { key, revision } => {
+                commit_check::Check::Key(message::KeyCheck { key, revision })
+            }
+            Check::Range { start, end } => {
+                commit_check::Check::Range(message::RangeCheck { start, end })
+            }
+        }),
+    });
+    let writes = part.writes.into_iter().map(Into::into).collect();
+    message::Commit {
+        checks: checks.collect(),
+        writes,
+        priority: priority.map(Into::into),
+        expiries: expiries_to_wire(&part.expiries),
+    }
+}
+
+/// The checks and writes of a commit as it arrives.
+///
+/// # Errors
+/// As [`checks`].
+pub fn part_of(commit: &message::Commit) -> Result<Part> {
+    let writes = commit.writes.iter().cloned().map(Into::into).collect();
+    Ok(Part { expiries: expiries(&commit.expiries), ..Part::new(checks(&commit.checks)?, writes) })
+}
+
+/// Checks as they arrive.
+///
+/// # Errors
+/// `InvalidArgument` for one that is empty or unknown. Ignoring it would commit without the condition.
+pub fn checks(checks: &[message::CommitCheck]) -> Result<Vec<Check>> {
+    let checks = checks.iter().map(|check| {
+        Ok(match required(check.check.clone(), "check")? {
+            commit_check::Check::Key(check) => Check::revision(check.key, check.revision),
+            commit_check::Check::Range(range) => Check::range(range.start, range.end),
+        })
+    });
+    checks.collect()
+}
+
+/// The request that reserves what a part reads and writes.
+pub fn reserve(
+    partition: PartitionId,
+    part: &Part,
+    priority: Priority,
+    hold: Duration,
+) -> execute::Operation {
+    let mut commit = commit(part.clone(), Some(priority));
+    commit.writes.iter_mut().for_each(|write| write.value = None);
+    commit.expiries.clear();
+    execute::Operation::Reserve(message::Reserve {
+        partition: partition.0.into(),
+        commit: Some(commit),
+        hold_ms: hold.as_millis().try_into().unwrap_or(u32::MAX),
+    })
+}
+
+impl From<Priority> for message::Priority {
+    fn from(Priority { began_ms, nonce }: Priority) -> message::Priority {
+        message::Priority { began_ms, nonce }
+    }
+}
+
+impl From<message::Priority> for Priority {
+    fn from(message::Priority { began_ms, nonce }: message::Priority) -> Priority {
+        Priority { began_ms, nonce }
+    }
+}
+
+impl From<Change> for message::Change {
+    fn from(change: Change) -> message::Change {
+        match change {
+            Change::Put { key, value } => message::Change { key, value: Some(value) },
+            Change::Delete { key } => message::Change { key, value: None },
+        }
+    }
+}
+
+impl From<message::Change> for Change {
+    fn from(change: message::Change) -> Change {
+        match change {
+            message::Change { key, value: Some(value) } => Change::Put { key, value },
+            message::Change { key, value: None } => Change::Delete { key },
+        }
+    }
+}
+
+/// An outcome as it is sent, with the epoch of the node that answers.
+///
+/// # Errors
+/// The error that a refused command is answered with.
+pub fn executed(outcome: Outcome, epoch: Epoch) -> Result<message::Executed> {
+    let result = match outcome.into_result()? {
+        Outcome::Put { revision } => executed::Result::Revision(message::Revision { revision }),
+        Outcome::Deleted { existed } => executed::Result::Deleted(message::Deleted { existed }),
+        Outcome::Batch { outcomes } => executed::Result::Changed(message::Changed {
+            outcomes: outcomes.into_iter().map(part).collect::<Result<_>>()?,
+        }),
+        Outcome::Committed { results, .. } => executed::Result::Changed(message::Changed {
+            outcomes: results
+                .into_iter()
+                .map(|result| part(result.into()))
+                .collect::<Result<_>>()?,
+        }),
+        Outcome::Incremented { value, revision } => {
+            executed::Result::Incremented(message::IncrementResponse { value, revision })
+        }
+        Outcome::Found(found) => executed::Result::Found(found),
+        Outcome::Leased { ttl } => executed::Result::LeaseMs(millis(ttl)),
+        _ => {
+            return Err(Error::internal("a rejected command cannot be encoded as a result"));
+        }
+    };
+    Ok(message::Executed { epoch: epoch.0, leader: 0, result: Some(result) })
+}
+
+fn part(outcome: Outcome) -> Result<message::Outcome> {
+    let outcome = match outcome {
+        Outcome::Put { revision } => outcome::Outcome::Revision(message::Revision { revision }),
+        Outcome::Deleted { existed } => outcome::Outcome::Deleted(message::Deleted { existed }),
+        _ => return Err(Error::internal("unexpected outcome type in a batch")),
+    };
+    Ok(message::Outcome { outcome: Some(outcome) })
+}
+
+/// The outcome of a mutation as it arrives: `Internal` if it is that of a read, or none.
+impl TryFrom<message::Executed> for Outcome {
+    type Error = Error;
+
+    fn try_from(executed: message::Executed) -> Result<Outcome> {
+        match executed.result {
+            Some(executed::Result::Revision(put)) => Ok(Outcome::Put { revision: put.revision }),
+            Some(executed::Result::Deleted(deleted)) => {
+                Ok(Outcome::Deleted { existed: deleted.existed })
+            }
+            Some(executed::Result::Changed(changed)) => {
+                let outcomes = changed.outcomes.into_iter().map(Outcome::try_from);
+                Ok(Outcome::Batch { outcomes: outcomes.collect::<Result<_>>()? })
+            }
+            Some(executed::Result::Incremented(message::IncrementResponse { value, revision })) => {
+                Ok(Outcome::Incremented { value, revision })
+            }
+            Some(executed::Result::Found(found)) => Ok(Outcome::Found(found)),
+            Some(executed::Result::LeaseMs(ms)) => {
+                Ok(Outcome::Leased { ttl: Duration::from_millis(ms) })
+            }
+            _ => Err(Error::internal("unexpected reply type for a write")),
+        }
+    }
+}
+
+/// What one change of a batch came to, as it arrives: `Internal` for what is not known here.
+impl TryFrom<message::Outcome> for Outcome {
+    type Error = Error;
+
+    fn try_from(part: message::Outcome) -> Result<Outcome> {
+        match part.outcome {
+            Some(outcome::Outcome::Revision(put)) => Ok(Outcome::Put { revision: put.revision }),
+            Some(outcome::Outcome::Deleted(deleted)) => {
+                Ok(Outcome::Deleted { existed: deleted.existed })
+            }
+            None => Err(Error::internal("unexpected reply type for a change")),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Conversions of TTLs, leases, locks and watch filters.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::required;
+use crate::rpc::message::coordinate::Step;
+use crate::rpc::message::lease_call::Action;
+use crate::rpc::message::{self, execute, key_expiry};
+use crate::types::coordination::{Coordination, LeaseStep};
+use crate::types::expiry::{Expiries, Expiry, LeaseId, Ttl};
+use crate::types::watch::Filter;
+use crate::types::{Error, Kind, Result};
+
+/// A duration in milliseconds, rounded up.
+pub fn millis(duration: Duration) -> u64 {
+    duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)
+}
+
+/// The operation for a step.
+pub fn coordinate(step: Step) -> execute::Operation {
+    execute::Operation::Coordinate(message::Coordinate { step: Some(step) })
+}
+
+/// The step for an action on a lease.
+pub fn lease_call(lease: LeaseId, action: Action) -> Step {
+    Step::Lease(message::LeaseCall { lease: lease.0, action: Some(action) })
+}
+
+/// A command as it is sent; `None` for those that only leaders propose.
+pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
+    Some(coordinate(match command {
+        Coordination::Acquire { key, value, ttl, wait } => Step::Acquire(message::Acquire {
+            key,
+            value,
+            ttl_ms: millis(ttl),
+            wait_ms: wait.as_ref().map_or(0, |wait| millis(wait.1).try_into().unwrap_or(u32::MAX)),
+            priority: wait.map(|wait| wait.0.into()),
+        }),
+        Coordination::SetTtl { key, ttl, if_revision } => {
+            Step::SetTtl(message::SetTtlRequest { key, ttl_ms: ttl.map(millis), if_revision })
+        }
+        Coordination::Lease(lease, LeaseStep::Grant(ttl)) => {
+            lease_call(lease, Action::GrantMs(millis(ttl)))
+        }
+        _ => return None,
+    }))
+}
+
+/// A command as it arrives, in memory of its own.
+pub(super) fn from_wire(coordinate: message::Coordinate) -> Result<Coordination> {
+    let (copy, duration) = (Bytes::copy_from_slice, Duration::from_millis);
+    Ok(match required(coordinate.step, "step")? {
+        Step::Acquire(message::Acquire { key, value, ttl_ms, wait_ms, priority }) => {
+            let wait = priority.map(|it| Box::new((it.into(), duration(wait_ms.into()))));
+            Coordination::Acquire {
+                key: copy(&key),
+                value: copy(&value),
+                ttl: duration(ttl_ms),
+                wait,
+            }
+        }
+        Step::SetTtl(message::SetTtlRequest { key, ttl_ms, if_revision }) => {
+            Coordination::SetTtl { key: copy(&key), ttl: ttl_ms.map(duration), if_revision }
+        }
+        Step::Lease(message::LeaseCall { lease, action: Some(Action::GrantMs(ttl_ms)) }) => {
+            Coordination::Lease(LeaseId(lease), LeaseStep::Grant(duration(ttl_ms)))
+        }
+        _ => return Err(Error::new(Kind::InvalidArgument, "the step is not a command")),
+    })
+}
+
+/// Expiries as they arrive.
+pub fn expiries(all: &[message::KeyExpiry]) -> Expiries {
+    let expiries = all.iter().map(|expiry| match expiry.expiry {
+        None => Expiry::Never,
+        Some(key_expiry::Expiry::TtlMs(ms)) => Expiry::After(Duration::from_millis(ms)),
+        Some(key_expiry::Expiry::Lease(lease)) => Expiry::Lease(LeaseId(lease)),
+    });
+    expiries.collect()
+}
+
+/// Expiries as they are sent.
+pub fn expiries_to_wire(expiries: &Expiries) -> Vec<message::KeyExpiry> {
+    let all = expiries.iter().map(|expiry| match expiry {
+        Expiry::Never => None,
+        Expiry::After(ttl) => Some(key_expiry::Expiry::TtlMs(millis(ttl))),
+        Expiry::Lease(lease) => Some(key_expiry::Expiry::Lease(lease.0)),
+    });
+    all.map(|expiry| message::KeyExpiry { expiry }).collect()
+}
+
+impl From<Ttl> for message::KeyTtl {
+    fn from(Ttl { revision, remaining, leased }: Ttl) -> message::KeyTtl {
+        message::KeyTtl { revision, remaining_ms: remaining.map(millis), leased }
+    }
+}
+
+impl From<message::KeyTtl> for Option<Ttl> {
+    fn from(message::KeyTtl { revision, remaining_ms, leased }: message::KeyTtl) -> Option<Ttl> {
+        let remaining = remaining_ms.map(Duration::from_millis);
+        (revision != 0).then_some(Ttl { revision, remaining, leased })
+    }
+}
+
+impl From<Filter> for message::WatchFilter {
+    fn from(Filter { exact, key }: Filter) -> message::WatchFilter {
+        message::WatchFilter { key, exact }
+    }
+}
+
+impl From<message::WatchFilter> for Filter {
+    fn from(message::WatchFilter { key, exact }: message::WatchFilter) -> Filter {
+        Filter { exact, key }
+    }
+}

@@ -1,0 +1,249 @@
+//! Conversions between protobuf messages and the types in `types`.
+//!
+//! - This file converts errors, identifiers, and request and reply bodies.
+//! - `commands` converts writes and their outcomes.
+//! - `coordination` converts TTLs, leases and watch filters.
+
+mod commands;
+mod coordination;
+
+use bytes::Bytes;
+pub use commands::{checks, executed, part_of, reserve};
+pub use coordination::{coordinate, expiries, expiries_to_wire, lease_call, millis};
+
+use super::message::{self, reply, request};
+use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result};
+
+/// The longest error message that is sent, in bytes.
+const ERROR_BYTES: usize = 4096;
+
+macro_rules! bodies {
+    ($($request:ident -> $reply:ident,)*) => {$(
+        impl From<message::$request> for request::Body {
+            fn from(message: message::$request) -> request::Body {
+                request::Body::$request(message)
+            }
+        }
+
+        impl From<message::$reply> for reply::Body {
+            fn from(message: message::$reply) -> reply::Body {
+                reply::Body::$reply(message)
+            }
+        }
+
+        /// `Internal` if the other side answered with something else.
+        impl TryFrom<reply::Body> for message::$reply {
+            type Error = Error;
+
+            fn try_from(reply: reply::Body) -> Result<message::$reply> {
+                match reply {
+                    reply::Body::$reply(message) => Ok(message),
+                    _ => Err(Error::internal("the reply type does not match the request")
+                        .with("expected", stringify!($reply))),
+                }
+            }
+        }
+    )*};
+}
+
+bodies! {
+    Append -> Appended,
+    AskVote -> Voted,
+    SnapshotChunk -> SnapshotTaken,
+    SnapshotInstall -> SnapshotInstalled,
+    HandOver -> HandedOver,
+    Execute -> Executed,
+    Route -> Routes,
+    Join -> Joined,
+    Propose -> Proposed,
+    Describe -> Described,
+    Ping -> Pong,
+    Manage -> Managed,
+    Plan -> Planned,
+    ReadIndex -> ReadIndexed,
+    Quiesce -> Quiesced,
+    Check -> Checked,
+    Upgrade -> Upgraded,
+    PrepareLevel -> LevelPrepared,
+    ChangeAccess -> AccessChanged,
+    ListAccess -> AccessListed,
+    SyncAccess -> AccessSynced,
+}
+
+/// What a page takes when it is sent to whoever called without a link, in bytes: five stand before each message.
+pub fn sent_bytes(page: &message::ScanResponse) -> usize {
+    5 + prost::Message::encoded_len(page)
+}
+
+/// An error as it is sent. The errors beneath it become part of the message.
+pub fn failure(error: &Error) -> message::Failure {
+    let mut message = error.to_string();
+    message.truncate(message.floor_char_boundary(ERROR_BYTES));
+    message::Failure {
+        code: error.kind().code(),
+        message,
+        revision: error.revision(),
+        log_time_ms: error.log_time_ms(),
+        check: error.failed_check().and_then(|check| check.try_into().ok()),
+        blocked: error.is_blocked(),
+    }
+}
+
+/// An error as it arrives. A kind that this version does not know is `Internal`.
+pub fn error(failure: message::Failure) -> Error {
+    let kind = Kind::from_code(failure.code).unwrap_or(Kind::Internal);
+    let mut error = Error::new(kind, failure.message);
+    if let Some(revision) = failure.revision {
+        error = error.at_revision(revision);
+    }
+    if failure.blocked {
+        error = error.blocked();
+    }
+    if let Some(check) = failure.check {
+        error = error.at_check(check);
+    }
+    if let Some(log_time_ms) = failure.log_time_ms {
+        error = error.at_log_time(log_time_ms);
+    }
+    error
+}
+
+/// A cluster id as it is sent: 16 bytes, most significant first, or none.
+pub fn cluster_bytes(cluster: Option<ClusterId>) -> Bytes {
+    cluster.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes()))
+}
+
+/// A cluster id as it arrives.
+///
+/// # Errors
+/// `InvalidArgument` unless there are 16 bytes, or none.
+pub fn cluster_id(bytes: &[u8]) -> Result<Option<ClusterId>> {
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    match bytes.try_into() {
+        Ok(bytes) => Ok(Some(ClusterId(u128::from_be_bytes(bytes)))),
+        Err(_) => Err(Error::new(Kind::InvalidArgument, "cluster id has the wrong length")
+            .with("bytes", bytes.len())
+            .with("expected", 16)),
+    }
+}
+
+/// A node id as it arrives: 0 is nobody.
+pub fn node_id(number: u64) -> Option<NodeId> {
+    (number != 0).then_some(NodeId(number))
+}
+
+/// The group with that number.
+///
+/// # Errors
+/// `InvalidArgument` if there can be none.
+pub fn group_id(number: u32) -> Result<GroupId> {
+    GroupId::from_number(number).ok_or_else(|| {
+        Error::new(Kind::InvalidArgument, "group number out of range").with("group", number)
+    })
+}
+
+/// What a message must have.
+///
+/// # Errors
+/// `InvalidArgument` naming the field, if it is not there.
+pub fn required<T>(field: Option<T>, name: &'static str) -> Result<T> {
+    field.ok_or_else(|| {
+        Error::new(Kind::InvalidArgument, "the message is missing a required field")
+            .with("field", name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::message::execute;
+    use crate::types::{Change, Command, Epoch, Mutation, Outcome, SessionId};
+
+    #[test]
+    fn every_error_keeps_its_kind_message_and_revision() {
+        for kind in Kind::ALL {
+            let sent = Error::new(*kind, "something").with("name", "value");
+            let sent = sent.at_revision(7).at_log_time(8);
+            let arrived = error(failure(&sent));
+            assert_eq!(arrived.kind(), *kind);
+            assert_eq!(arrived.to_string(), sent.to_string());
+            assert_eq!((arrived.revision(), arrived.log_time_ms()), (Some(7), Some(8)));
+        }
+        let unknown = message::Failure { code: 4711, ..message::Failure::default() };
+        assert_eq!(error(unknown).kind(), Kind::Internal);
+    }
+
+    #[test]
+    fn a_long_message_is_cut_between_characters() {
+        let sent = Error::internal("ä".repeat(ERROR_BYTES));
+        assert_eq!(failure(&sent).message.len(), ERROR_BYTES);
+        let odd = Error::internal(format!("x{}", "ä".repeat(ERROR_BYTES)));
+        assert_eq!(failure(&odd).message.len(), ERROR_BYTES - 1);
+    }
+
+    #[test]
+    fn commands_and_outcomes_come_back_as_they_were() {
+        for mutation in [
+            Mutation::Put { key: "k".into(), value: "v".into(), if_revision: None },
+            Mutation::Put { key: "k".into(), value: "v".into(), if_revision: Some(0) },
+            Mutation::Delete { key: "k".into(), if_revision: Some(7) },
+            Mutation::Batch {
+                changes: vec![
+                    Change::Put { key: "k".into(), value: "".into() },
+                    Change::Delete { key: "k".into() },
+                ],
+            },
+        ] {
+            let command = Command {
+                session: SessionId(1),
+                sequence: 2,
+                lowest_unanswered: 3,
+                not_after_ms: 4,
+                mutation,
+            };
+            let wire = message::Execute::from(command.clone());
+            assert_eq!(Command::try_from(wire).unwrap(), command);
+        }
+        let parts = vec![Outcome::Put { revision: 9 }, Outcome::Deleted { existed: true }];
+        for outcome in parts.iter().cloned().chain([Outcome::Batch { outcomes: parts.clone() }]) {
+            let wire = executed(outcome.clone(), Epoch(3)).unwrap();
+            assert_eq!(wire.epoch, 3);
+            assert_eq!(Outcome::try_from(wire).unwrap(), outcome);
+        }
+        let refused = Outcome::Refused { code: Kind::Conflict.code(), revision: Some(5) };
+        let error = executed(refused, Epoch(3)).unwrap_err();
+        assert_eq!((error.kind(), error.revision()), (Kind::Conflict, Some(5)));
+    }
+
+    #[test]
+    fn a_command_needs_a_mutation() {
+        let none = message::Execute::default();
+        assert_eq!(Command::try_from(none).unwrap_err().kind(), Kind::InvalidArgument);
+        let get = message::Execute {
+            operation: Some(execute::Operation::Get(message::Get::default())),
+            ..message::Execute::default()
+        };
+        assert_eq!(Command::try_from(get).unwrap_err().kind(), Kind::InvalidArgument);
+    }
+
+    #[test]
+    fn ids_come_back_as_they_were() {
+        let cluster = Some(ClusterId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10));
+        assert_eq!(cluster_bytes(cluster).first(), Some(&1));
+        assert_eq!(cluster_id(&cluster_bytes(cluster)).unwrap(), cluster);
+        assert_eq!(cluster_id(&cluster_bytes(None)).unwrap(), None);
+        assert_eq!(cluster_id(b"short").unwrap_err().kind(), Kind::InvalidArgument);
+        assert_eq!((node_id(0), node_id(5)), (None, Some(NodeId(5))));
+        assert_eq!(group_id(GroupId::Metadata.number()).unwrap(), GroupId::Metadata);
+        assert_eq!(group_id(70_000).unwrap_err().kind(), Kind::InvalidArgument);
+    }
+
+    #[test]
+    fn a_reply_of_another_kind_is_an_error() {
+        let reply = reply::Body::from(message::Pong::default());
+        assert!(message::Pong::try_from(reply.clone()).is_ok());
+        assert_eq!(message::Voted::try_from(reply).unwrap_err().kind(), Kind::Internal);
+    }
+}

@@ -1,0 +1,101 @@
+//! The logged commands of TTLs, leases, locks and watches. They need feature level 4.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::expiry::LeaseId;
+use super::ids::{PartitionId, Revision};
+use super::transaction::{Access, Priority};
+use super::watch::Filter;
+
+/// A command. `B` is [`Bytes`], or `&[u8]` when borrowed from a log entry.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Coordination<B = Bytes> {
+    /// Puts a key with a TTL if it is absent.
+    Acquire {
+        /// The lock's key.
+        key: B,
+        /// The holder's value.
+        value: B,
+        /// The TTL.
+        ttl: Duration,
+        /// Its turn among the waiters, and how long the leader may hold it back while the key exists. Not logged.
+        #[serde(skip)]
+        wait: Option<Box<(Priority, Duration)>>,
+    },
+    /// Replaces or removes a key's expiry, without changing its revision.
+    SetTtl {
+        /// The key.
+        key: B,
+        /// The new TTL, if any.
+        ttl: Option<Duration>,
+        /// Only if the key has this revision.
+        if_revision: Option<Revision>,
+    },
+    /// Changes a lease at its home partition.
+    Lease(LeaseId, LeaseStep),
+    /// Deletes those of the keys that are due and not locked. Without keys it only advances elapsed time.
+    Expire {
+        /// The candidates.
+        keys: Vec<B>,
+        /// A lease that has ended, so that its keys are due.
+        ended: Option<LeaseId>,
+    },
+    /// Starts journaling the changes that match a filter.
+    Subscribe {
+        /// The filter.
+        filter: Filter<B>,
+        /// The size to which the journal is trimmed from now on.
+        journal_bytes: u64,
+    },
+    /// Ends subscriptions.
+    Unsubscribe(Vec<Filter<B>>),
+}
+
+/// A change to a lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum LeaseStep {
+    /// Creates it with this TTL.
+    Grant(Duration),
+    /// Restarts its TTL.
+    Renew,
+    /// Notes that a partition may hold its keys.
+    Attach(PartitionId),
+    /// Ends it.
+    Revoke,
+    /// Ends it if its deadline has passed.
+    Expire,
+    /// Deletes its record after it has ended and its keys are gone.
+    Forget,
+}
+
+impl<B: AsRef<[u8]>> Coordination<B> {
+    /// What transactions must not have locked for it to apply.
+    pub(crate) fn access(&self) -> Option<Access<'_>> {
+        match self {
+            Coordination::Acquire { key, .. } => Some(Access::Write(key.as_ref())),
+            Coordination::SetTtl { key, .. } => Some(Access::Read(key.as_ref())),
+            _ => None,
+        }
+    }
+
+    /// Whether its outcome is kept in a session. The others can be repeated.
+    pub(crate) fn has_session(&self) -> bool {
+        self.access().is_some() || matches!(self, Coordination::Lease(_, LeaseStep::Grant(_)))
+    }
+
+    /// Its approximate size in a queue or a log entry, in bytes.
+    pub(crate) fn weight(&self) -> usize {
+        let bytes = |key: &B| 16 + key.as_ref().len();
+        64 + match self {
+            Coordination::Acquire { key, value, .. } => bytes(key) + bytes(value),
+            Coordination::SetTtl { key, .. } => bytes(key),
+            Coordination::Lease(..) => 0,
+            Coordination::Expire { keys, .. } => keys.iter().map(bytes).sum(),
+            Coordination::Subscribe { filter, .. } => bytes(&filter.key),
+            Coordination::Unsubscribe(filters) => filters.iter().map(|it| bytes(&it.key)).sum(),
+        }
+    }
+}
