@@ -22,10 +22,10 @@
  * any call over the network may also return DISTKV_UNAUTHENTICATED or DISTKV_PERMISSION_DENIED.
  *
  * Handles (distkv_options, distkv_node, distkv_client, distkv_scan, distkv_batch, distkv_answers,
- * distkv_transaction, distkv_checks, distkv_future, distkv_bytes, distkv_error) are allocated by the
- * library. Free each exactly once with its _free function, when no other thread is using it; freeing NULL
- * does nothing. Closing does not free: calls on a closed handle return DISTKV_CLOSED, while using a freed
- * handle is undefined behaviour.
+ * distkv_transaction, distkv_checks, distkv_lease, distkv_lock, distkv_watch, distkv_event, distkv_future,
+ * distkv_bytes, distkv_error) are allocated by the library. Free each exactly once with its _free function,
+ * when no other thread is using it; freeing NULL does nothing. Closing does not free: calls on a closed
+ * handle return DISTKV_CLOSED, while using a freed handle is undefined behaviour.
  *
  * Futures: calls block until they complete. Their _async forms return a distkv_future immediately, which
  * any thread can wait for, poll, cancel or attach a callback to.
@@ -33,14 +33,16 @@
  * Bytes: inputs are copied or read during the call and never retained. The caller frees a returned
  * distkv_bytes. A returned distkv_slice is borrowed from its handle; each function documents the lifetime.
  *
- * Threads: nodes, clients, transactions and futures are thread-safe. A scan is for one thread at a time.
- * Other handles may be read concurrently, but not while another thread modifies or frees them.
+ * Threads: nodes, clients, transactions, leases, locks, watches and futures are thread-safe. A scan is for
+ * one thread at a time. Other handles may be read concurrently, but not while another thread modifies or
+ * frees them.
  *
- * fork(): in the child, an inherited node, client, scan, transaction or future returns DISTKV_FORKED, and
- * freeing it does nothing, because its threads exist only in the parent. The parent is unaffected. The
- * child can open its own handles. If the parent has ever opened a node on disk, the child cannot open one,
- * and its exit() skips the exit handlers and static destructors that the parent registered. Only fork() is
- * detected, not vfork() or a raw clone(), after which only exec and _exit are allowed anyway.
+ * fork(): in the child, an inherited node, client, scan, transaction, lease, lock, watch or future returns
+ * DISTKV_FORKED, and freeing it does nothing, because its threads exist only in the parent. The parent is
+ * unaffected and keeps its leases and locks. The child can open its own handles. If the parent has ever
+ * opened a node on disk, the child cannot open one, and its exit() skips the exit handlers and static
+ * destructors that the parent registered. Only fork() is detected, not vfork() or a raw clone(), after which
+ * only exec and _exit are allowed anyway.
  *
  * The library installs no signal handlers, never unwinds into the caller (an internal bug returns
  * DISTKV_INTERNAL), and stays loaded after dlclose().
@@ -73,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 4
+#define DISTKV_API_VERSION 5
 
 /**
  * No error.
@@ -86,13 +88,14 @@
 #define DISTKV_INVALID_ARGUMENT 1
 
 /**
- * An administrative object does not exist. A missing key is not an error.
+ * An administrative object does not exist, a lease has ended, or the history that a watch needs is no longer kept.
+ * A missing key is not an error.
  */
 #define DISTKV_NOT_FOUND 2
 
 /**
- * A conditional write or a check failed, or a transaction conflicted until its timeout. See
- * distkv_error_revision and distkv_error_failed_check.
+ * A conditional write or a check failed, a transaction conflicted until its timeout, a wait for a lock timed out,
+ * or the lock of a fence was lost. See distkv_error_revision and distkv_error_failed_check.
  */
 #define DISTKV_CONFLICT 3
 
@@ -277,12 +280,31 @@ typedef struct distkv_client distkv_client;
 typedef struct distkv_error distkv_error;
 
 /**
+ * A put or delete that a watch delivered. Owned by the caller, who frees it with distkv_event_free; it depends on
+ * no other handle. May be read from any thread.
+ */
+typedef struct distkv_event distkv_event;
+
+/**
  * An asynchronous call and its result. Every _async function returns a future immediately, never NULL, and
  * reports all errors through it, including invalid arguments. Owned by the caller, who frees it with
  * distkv_future_free. May be used from any number of threads at once, and outlives the client, scan or node it
  * came from. It always completes: by the call's timeout, on cancellation, or when its client or node closes.
+ * Waits for a lock, an event or the loss of a lease have no timeout by default.
  */
 typedef struct distkv_future distkv_future;
+
+/**
+ * A lease. The library renews it in the background until it is revoked or freed, or its client is closed. The keys
+ * attached to it are deleted when it ends. May be used from any number of threads at once.
+ */
+typedef struct distkv_lease distkv_lease;
+
+/**
+ * An acquired lock, or the leadership of an election. The library renews it in the background until it is released
+ * or freed, or its client is closed. May be used from any number of threads at once.
+ */
+typedef struct distkv_lock distkv_lock;
 
 /**
  * A node: one member of a cluster, running in this process. May be used from any number of threads
@@ -291,9 +313,9 @@ typedef struct distkv_future distkv_future;
 typedef struct distkv_node distkv_node;
 
 /**
- * Options for a node, a client, a call, a scan or cluster tuning. Functions copy the options that they are
- * given, so the caller may change, reuse or free them afterwards. A function ignores settings that do not
- * apply to it.
+ * Options for a node, a client, a call, a scan, a watch or cluster tuning. Functions copy the options that they
+ * are given, so the caller may change, reuse or free them afterwards. A function ignores settings that do not
+ * apply to it, except that a write rejects a TTL, lease or fence that it cannot apply.
  */
 typedef struct distkv_options distkv_options;
 
@@ -314,6 +336,12 @@ typedef struct distkv_transaction distkv_transaction;
  * The context passed to a distkv_change callback. Owned by the library and valid until the callback returns.
  */
 typedef struct distkv_update distkv_update;
+
+/**
+ * The changes of a key or prefix, in order per key. It reconnects by itself. May be used from any number of threads
+ * at once; each event goes to one of them.
+ */
+typedef struct distkv_watch distkv_watch;
 
 /**
  * A borrowed byte range. The library reads input slices during the call and keeps no pointer to them. Output
@@ -353,6 +381,15 @@ typedef void (*distkv_callback)(void *user_data);
  */
 typedef distkv_error *(*distkv_transaction_body)(const distkv_transaction *transaction,
                                                  void *user_data);
+
+/**
+ * Identifies one acquisition of a lock. A write with a fence is refused once that lock is lost. It is plain data:
+ * `key` is the key that stores the lock, `token` is the fencing token, and both may be sent to another process.
+ */
+typedef struct {
+  distkv_slice key;
+  uint64_t token;
+} distkv_fence;
 
 /**
  * Receives a log record. `level` is a DISTKV_LOG_ constant; `logger` is "distkv.audit" or names a layer, as in
@@ -737,8 +774,8 @@ distkv_error *distkv_options_set_prefer(distkv_options *options,
                                         int prefer);
 
 /**
- * Scan: only keys with this prefix (copied, at most 16 KiB, empty for all keys). Cannot be combined with a
- * start or an end. Default: all keys.
+ * Scan or watch: only keys with this prefix (copied, at most 16 KiB, empty for all keys). Cannot be combined with
+ * the start or end of a scan, or the key of a watch. Default for a scan: all keys.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
  */
@@ -966,13 +1003,14 @@ distkv_future *distkv_client_open_async_v(uint32_t api_version,
  *
  * @param key      1 byte to 16 KiB. Borrowed for the call.
  * @param value    0 bytes to 8 MiB. Borrowed for the call.
- * @param options  Call options (timeout, if_revision), NULL for the client's defaults. Read during the call
- *                 only.
+ * @param options  Call options (timeout, if_revision, ttl, lease, fence), NULL for the client's defaults. Read
+ *                 during the call only.
  * @param revision Receives the value's revision, 0 on failure. May be NULL.
  * @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE, DISTKV_UNAVAILABLE,
  * DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_STORAGE_FULL, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
- * DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL; and DISTKV_CONFLICT if the key does not have the
- * revision if_revision, in which case nothing is written. Thread-safe.
+ * DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL. Nothing is written with DISTKV_CONFLICT (the key does
+ * not have the revision if_revision, or the lock of the fence is lost), DISTKV_NOT_FOUND (the lease has ended) and
+ * DISTKV_UNSUPPORTED (a TTL, lease or fence below feature level 4). Thread-safe.
  */
 distkv_error *distkv_client_put(const distkv_client *client,
                                 distkv_slice key,
@@ -1028,8 +1066,8 @@ distkv_future *distkv_client_get_async(const distkv_client *client,
  * not an error.
  *
  * @param key     1 byte to 16 KiB. Borrowed for the call.
- * @param options Call options (timeout, if_revision), NULL for the client's defaults. Read during the call
- *                only.
+ * @param options Call options (timeout, if_revision, fence), NULL for the client's defaults. Read during the
+ *                call only.
  * @param existed Receives whether the key had a value, false on failure. May be NULL.
  * @return As distkv_client_put. Thread-safe.
  */
@@ -1049,8 +1087,9 @@ distkv_future *distkv_client_delete_async(const distkv_client *client,
 
 /**
  * Closes a client: calls in flight end with DISTKV_CLOSED or DISTKV_CANCELLED, later ones on this handle return
- * DISTKV_CLOSED. The handle must still be freed. Other clients and the in-process node are unaffected. Closing
- * twice is not an error; a second close waits for the first, except inside a callback.
+ * DISTKV_CLOSED. The handle must still be freed. Its watches end, and its leases and locks are no longer renewed,
+ * so they expire. Other clients and the in-process node are unaffected. Closing twice is not an error; a second
+ * close waits for the first, except inside a callback.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
  */
@@ -1344,7 +1383,8 @@ void distkv_batch_free(distkv_batch *batch);
 
 /**
  * Applies a batch, and blocks until each change is committed by a quorum. Changes within one partition are
- * applied atomically and in order. A batch is not atomic across partitions. Conditions are not supported.
+ * applied atomically and in order. A batch is not atomic across partitions. Conditions, TTLs, leases and fences
+ * need distkv_client_commit.
  *
  * @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added
  *                to, sent again, or freed.
@@ -1590,7 +1630,7 @@ void distkv_checks_free(distkv_checks *checks);
  *
  * @param checks  Up to 10,000 key checks and 256 range checks; there may be none. Read during the call only.
  * @param writes  The puts and deletes; there may be none. Read during the call only.
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param options Call options (timeout, fence), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per write, as from distkv_client_batch but without per-key errors; NULL on
  *                failure. Free it with distkv_answers_free. May be NULL.
  * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 3; DISTKV_CONFLICT if a check fails, in
@@ -1687,6 +1727,655 @@ distkv_future *distkv_client_delete_prefix_async(const distkv_client *client,
                                                  distkv_slice prefix,
                                                  bool allow_all,
                                                  const distkv_options *options);
+
+/**
+ * Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put
+ * validates it, and rejects it together with a lease. Other calls that write values return
+ * DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_ttl_ms(distkv_options *options,
+                                        uint64_t ttl_ms);
+
+/**
+ * Like distkv_batch_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Only
+ * distkv_client_commit accepts such a batch, and it validates the TTL. Since API version 5.
+ *
+ * @return As distkv_batch_put.
+ */
+distkv_error *distkv_batch_put_ttl(distkv_batch *batch,
+                                   distkv_slice key,
+                                   distkv_slice value,
+                                   uint64_t ttl_ms);
+
+/**
+ * Like distkv_transaction_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Since API
+ * version 5.
+ *
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_put_ttl(const distkv_transaction *transaction,
+                                         distkv_slice key,
+                                         distkv_slice value,
+                                         uint64_t ttl_ms);
+
+/**
+ * Reads the time until a key expires. An absent key is not an error. Since API version 5.
+ *
+ * @param key          1 byte to 16 KiB. Borrowed for the call.
+ * @param options      Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param found        Receives whether the key exists, false on failure. May be NULL.
+ * @param remaining_ms Receives the remaining time of the key or of its lease; UINT64_MAX if it does not expire; 0
+ *                     if it is absent and on failure. May be NULL.
+ * @param leased       Receives whether the key is attached to a lease, false on failure. May be NULL.
+ * @param revision     Receives the key's revision, 0 if it is absent and on failure. May be NULL.
+ * @return As distkv_client_get; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ */
+distkv_error *distkv_client_ttl(const distkv_client *client,
+                                distkv_slice key,
+                                const distkv_options *options,
+                                bool *found,
+                                uint64_t *remaining_ms,
+                                bool *leased,
+                                uint64_t *revision);
+
+/**
+ * Asynchronous form of distkv_client_ttl, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_ttl returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_ttl_async(const distkv_client *client,
+                                       distkv_slice key,
+                                       const distkv_options *options);
+
+/**
+ * Takes the result of distkv_client_ttl_async. Blocks until the future is complete. The outputs are those of
+ * distkv_client_ttl. Since API version 5.
+ *
+ * @return As distkv_client_ttl; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+ */
+distkv_error *distkv_future_get_ttl(const distkv_future *future,
+                                    bool *found,
+                                    uint64_t *remaining_ms,
+                                    bool *leased,
+                                    uint64_t *revision);
+
+/**
+ * Sets or renews the TTL of a key. Its value and revision stay, and watches get no event. An absent key is not an
+ * error. Since API version 5.
+ *
+ * @param key     1 byte to 16 KiB. Borrowed for the call.
+ * @param ttl_ms  Milliseconds from now, from 1 to 100 years.
+ * @param options Call options (timeout, if_revision), NULL for the client's defaults. Read during the call only.
+ * @param existed Receives whether the key exists, false on failure. May be NULL.
+ * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ */
+distkv_error *distkv_client_set_ttl(const distkv_client *client,
+                                    distkv_slice key,
+                                    uint64_t ttl_ms,
+                                    const distkv_options *options,
+                                    bool *existed);
+
+/**
+ * Asynchronous form of distkv_client_set_ttl, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_set_ttl_async(const distkv_client *client,
+                                           distkv_slice key,
+                                           uint64_t ttl_ms,
+                                           const distkv_options *options);
+
+/**
+ * Removes the TTL of a key, so that it does not expire. The arguments are those of distkv_client_set_ttl. Since
+ * API version 5.
+ *
+ * @return As distkv_client_set_ttl.
+ */
+distkv_error *distkv_client_clear_ttl(const distkv_client *client,
+                                      distkv_slice key,
+                                      const distkv_options *options,
+                                      bool *existed);
+
+/**
+ * Asynchronous form of distkv_client_clear_ttl, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_clear_ttl_async(const distkv_client *client,
+                                             distkv_slice key,
+                                             const distkv_options *options);
+
+/**
+ * Creates a lease. Since API version 5.
+ *
+ * @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param lease   Receives the lease, NULL on failure. Free it with distkv_lease_free, before the client.
+ * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ */
+distkv_error *distkv_client_lease(const distkv_client *client,
+                                  uint64_t ttl_ms,
+                                  const distkv_options *options,
+                                  distkv_lease **lease);
+
+/**
+ * Asynchronous form of distkv_client_lease, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_lease returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_lease_async(const distkv_client *client,
+                                         uint64_t ttl_ms,
+                                         const distkv_options *options);
+
+/**
+ * Takes the result of distkv_client_lease_async. Blocks until the future is complete. A lease that is never taken
+ * is revoked in the background when the future is freed. Since API version 5.
+ *
+ * @param lease Receives the lease, NULL on failure. Free it with distkv_lease_free.
+ * @return As distkv_client_lease; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+ */
+distkv_error *distkv_future_get_lease(const distkv_future *future,
+                                      distkv_lease **lease);
+
+/**
+ * Returns the id of a lease, which any client of the cluster may use. 0 if `lease` is NULL. Thread-safe. Since API
+ * version 5.
+ */
+uint64_t distkv_lease_id(const distkv_lease *lease);
+
+/**
+ * Returns the TTL that a lease was created with, in milliseconds. 0 if `lease` is NULL. Thread-safe. Since API
+ * version 5.
+ */
+uint64_t distkv_lease_ttl_ms(const distkv_lease *lease);
+
+/**
+ * Call: distkv_client_put attaches the key to the lease with this id (distkv_lease_id), and returns
+ * DISTKV_NOT_FOUND if that has ended. Cannot be combined with a TTL. Other calls that write values return
+ * DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before. Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_lease(distkv_options *options,
+                                       uint64_t lease_id);
+
+/**
+ * Like distkv_batch_put, and attaches the key to a lease. Only distkv_client_commit accepts such a batch; it
+ * returns DISTKV_NOT_FOUND if the lease has ended. Since API version 5.
+ *
+ * @return As distkv_batch_put.
+ */
+distkv_error *distkv_batch_put_lease(distkv_batch *batch,
+                                     distkv_slice key,
+                                     distkv_slice value,
+                                     uint64_t lease_id);
+
+/**
+ * Like distkv_transaction_put, and attaches the key to a lease. The commit returns DISTKV_NOT_FOUND if the lease
+ * has ended. Since API version 5.
+ *
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_put_lease(const distkv_transaction *transaction,
+                                           distkv_slice key,
+                                           distkv_slice value,
+                                           uint64_t lease_id);
+
+/**
+ * Returns whether a lease may have ended: no renewal was confirmed for a whole TTL, it was revoked, or its client
+ * was closed. Once true, it stays true. true also if `lease` is NULL, and in a forked child. Never blocks.
+ * Thread-safe. Since API version 5.
+ */
+bool distkv_lease_is_lost(const distkv_lease *lease);
+
+/**
+ * Blocks until distkv_lease_is_lost is true. Since API version 5.
+ *
+ * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
+ * @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK. Thread-safe.
+ */
+distkv_error *distkv_lease_wait_lost(const distkv_lease *lease, uint32_t timeout_ms, bool *lost);
+
+/**
+ * Asynchronous form of distkv_lease_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
+ * version 5.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_lease_wait_lost_async(const distkv_lease *lease);
+
+/**
+ * Ends a lease, and blocks until its keys are deleted. The handle must still be freed. Revoking twice is not an
+ * error. Since API version 5.
+ *
+ * @return As distkv_client_put.
+ */
+distkv_error *distkv_lease_revoke(const distkv_lease *lease);
+
+/**
+ * Asynchronous form of distkv_lease_revoke. The lease may be freed before the future completes. Since API
+ * version 5.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_lease_revoke_async(const distkv_lease *lease);
+
+/**
+ * Ends the lease with this id, which any process may have created, and blocks until its keys are deleted. A lease
+ * that has already ended is not an error. Since API version 5.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return As distkv_client_lease.
+ */
+distkv_error *distkv_client_revoke_lease(const distkv_client *client,
+                                         uint64_t lease_id,
+                                         const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_revoke_lease, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_revoke_lease_async(const distkv_client *client,
+                                                uint64_t lease_id,
+                                                const distkv_options *options);
+
+/**
+ * Frees a lease. Unless distkv_lease_revoke or its asynchronous form was called, it revokes the lease first and
+ * blocks for up to the client's timeout; inside a callback it revokes in the background. If that fails, the lease
+ * expires. NULL does nothing; neither does a lease created before a fork, in the child. No other thread may be
+ * using the handle. Since API version 5.
+ */
+void distkv_lease_free(distkv_lease *lease);
+
+/**
+ * Acquires a lock, and blocks while another holder has it. Locks are not reentrant. Since API version 5.
+ *
+ * @param name    The lock is stored in the key "_locks/NAME". Borrowed for the call.
+ * @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
+ * @param wait_ms Maximum wait in milliseconds; 0 for no limit. distkv_client_try_lock does not wait.
+ * @param lock    Receives the lock, NULL on failure. Free it with distkv_lock_free, before the client.
+ * @return As distkv_client_put; DISTKV_CONFLICT if the wait timed out; DISTKV_UNSUPPORTED below feature level 4.
+ * Thread-safe.
+ */
+distkv_error *distkv_client_lock(const distkv_client *client,
+                                 distkv_slice name,
+                                 uint64_t ttl_ms,
+                                 uint32_t wait_ms,
+                                 distkv_lock **lock);
+
+/**
+ * Asynchronous form of distkv_client_lock, with the same arguments. Cancel the future to stop waiting; freeing it
+ * does not. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_lock_async(const distkv_client *client,
+                                        distkv_slice name,
+                                        uint64_t ttl_ms,
+                                        uint32_t wait_ms);
+
+/**
+ * Acquires a lock if it is free. `name` and `ttl_ms` are as for distkv_client_lock. Since API version 5.
+ *
+ * @param lock Receives the lock; NULL if another holder has it, which is not an error, and on failure. Free it with
+ *             distkv_lock_free, before the client.
+ * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ */
+distkv_error *distkv_client_try_lock(const distkv_client *client,
+                                     distkv_slice name,
+                                     uint64_t ttl_ms,
+                                     distkv_lock **lock);
+
+/**
+ * Asynchronous form of distkv_client_try_lock, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_try_lock_async(const distkv_client *client,
+                                            distkv_slice name,
+                                            uint64_t ttl_ms);
+
+/**
+ * Takes the result of distkv_client_lock_async, distkv_client_try_lock_async or distkv_client_campaign_async.
+ * Blocks until the future is complete. A lock that is never taken is released in the background when the future is
+ * freed. Since API version 5.
+ *
+ * @param lock Receives the lock; NULL if distkv_client_try_lock_async found it held, and on failure. Free it with
+ *             distkv_lock_free.
+ * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+ * Thread-safe.
+ */
+distkv_error *distkv_future_get_lock(const distkv_future *future,
+                                     distkv_lock **lock);
+
+/**
+ * Returns the fencing token of a lock, which is higher for each later holder. 0 if `lock` is NULL. Thread-safe.
+ * Since API version 5.
+ */
+uint64_t distkv_lock_token(const distkv_lock *lock);
+
+/**
+ * Returns the fence of a lock. Its key is borrowed, and valid until distkv_lock_free. If `lock` is NULL, the fence
+ * is empty and every write with it fails. Thread-safe. Since API version 5.
+ */
+distkv_fence distkv_lock_fence(const distkv_lock *lock);
+
+/**
+ * Call: distkv_client_put, distkv_client_delete and distkv_client_commit write only while the lock of this fence
+ * (copied) is held, and otherwise return DISTKV_CONFLICT. Other calls that write keys return
+ * DISTKV_INVALID_ARGUMENT; in a transaction, use distkv_transaction_fence. Default: no fence. Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE; after a failure, writes with these options fail too.
+ * For one thread at a time.
+ */
+distkv_error *distkv_options_set_fence(distkv_options *options,
+                                       distkv_fence fence);
+
+/**
+ * Makes the commit of a transaction depend on a lock. If the lock is lost by then, the commit returns
+ * DISTKV_CONFLICT and is not retried. Does not block. Since API version 5.
+ *
+ * @param fence Copied.
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_fence(const distkv_transaction *transaction,
+                                       distkv_fence fence);
+
+/**
+ * Returns whether a lock may have been lost: no renewal was confirmed for a whole TTL, it was released, or its
+ * client was closed. Once true, it stays true. true also if `lock` is NULL, and in a forked child. The lock can be
+ * lost right after this returns false, so protect writes with its fence. Never blocks. Thread-safe. Since API
+ * version 5.
+ */
+bool distkv_lock_is_lost(const distkv_lock *lock);
+
+/**
+ * Blocks until distkv_lock_is_lost is true. Since API version 5.
+ *
+ * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
+ * @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
+ * @return As distkv_lease_wait_lost.
+ */
+distkv_error *distkv_lock_wait_lost(const distkv_lock *lock, uint32_t timeout_ms, bool *lost);
+
+/**
+ * Asynchronous form of distkv_lock_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
+ * version 5.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_lock_wait_lost_async(const distkv_lock *lock);
+
+/**
+ * Releases a lock, or resigns the leadership of an election. The handle must still be freed. Releasing twice is not
+ * an error. Since API version 5.
+ *
+ * @param held Receives whether the lock was still held, false on failure. May be NULL.
+ * @return As distkv_client_put.
+ */
+distkv_error *distkv_lock_release(const distkv_lock *lock,
+                                  bool *held);
+
+/**
+ * Asynchronous form of distkv_lock_release. The lock may be freed before the future completes. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_existed returns whether the lock was still held. Thread-safe.
+ */
+distkv_future *distkv_lock_release_async(const distkv_lock *lock);
+
+/**
+ * Frees a lock. Unless distkv_lock_release or its asynchronous form was called, it releases the lock first and
+ * blocks for up to the client's timeout; inside a callback it releases in the background. If that fails, the lock
+ * expires. NULL does nothing; neither does a lock acquired before a fork, in the child. No other thread may be
+ * using the handle. Since API version 5.
+ */
+void distkv_lock_free(distkv_lock *lock);
+
+/**
+ * Watch: the one key to watch (copied, 1 byte to 16 KiB). A watch needs either this or distkv_options_set_prefix.
+ * Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
+ */
+distkv_error *distkv_options_set_key(distkv_options *options,
+                                     distkv_slice key);
+
+/**
+ * Watch: deliver the existing keys in key order first, and then the changes, with no gap. Ignored if a cursor is
+ * set. Default: false. Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_initial(distkv_options *options,
+                                         bool initial);
+
+/**
+ * Watch: deliver one extra event (distkv_event_synced) when the watch has caught up with the state at its start.
+ * Default: false. Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_mark_synced(distkv_options *options,
+                                             bool mark_synced);
+
+/**
+ * Watch: resume after this cursor (copied), from distkv_event_cursor or distkv_watch_cursor of a watch on the same
+ * key or prefix and cluster. It is validated when the watch is opened. Default: start now. Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
+ */
+distkv_error *distkv_options_set_cursor(distkv_options *options,
+                                        distkv_slice cursor);
+
+/**
+ * Opens a watch, and blocks until it is active: every later change is delivered. Since API version 5.
+ *
+ * @param options The watch's settings: key or prefix; initial, mark_synced, cursor; timeout, which applies only to
+ *                opening. Read during the call only.
+ * @param watch   Receives the watch, NULL on failure. Free it with distkv_watch_free, before or after the client.
+ * @return As distkv_client_get; DISTKV_INVALID_ARGUMENT also without exactly one of key and prefix, and for a
+ * malformed or foreign cursor; DISTKV_NOT_FOUND if the history after the cursor is no longer kept;
+ * DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+ */
+distkv_error *distkv_client_watch(const distkv_client *client,
+                                  const distkv_options *options,
+                                  distkv_watch **watch);
+
+/**
+ * Asynchronous form of distkv_client_watch, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_watch returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_watch_async(const distkv_client *client,
+                                         const distkv_options *options);
+
+/**
+ * Takes the result of distkv_client_watch_async or distkv_client_observe_async. Blocks until the future is
+ * complete. A watch that is never taken is closed when the future is freed. Since API version 5.
+ *
+ * @param watch Receives the watch, NULL on failure. Free it with distkv_watch_free.
+ * @return As distkv_client_watch; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+ */
+distkv_error *distkv_future_get_watch(const distkv_future *future,
+                                      distkv_watch **watch);
+
+/**
+ * Takes the next event of a watch, and blocks until there is one. Since API version 5.
+ *
+ * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
+ * @param event      Receives the event; NULL on timeout, which is not an error, and on failure. Free it with
+ *                   distkv_event_free.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK; or an error that ends the watch
+ * and is returned by all later calls: DISTKV_NOT_FOUND (it fell too far behind, and history was lost),
+ * DISTKV_PERMISSION_DENIED, DISTKV_CLOSED (the watch or its client was closed). Thread-safe.
+ */
+distkv_error *distkv_watch_next(const distkv_watch *watch,
+                                uint32_t timeout_ms,
+                                distkv_event **event);
+
+/**
+ * Takes the next event of a watch if one has arrived. Never blocks, and may be called inside a callback. Since API
+ * version 5.
+ *
+ * @param event Receives the event; NULL if there is none yet, and on failure. Free it with distkv_event_free.
+ * @return As distkv_watch_next.
+ */
+distkv_error *distkv_watch_try_next(const distkv_watch *watch,
+                                    distkv_event **event);
+
+/**
+ * Returns a future that completes when distkv_watch_try_next has an event or an error. It takes no event, so
+ * cancelling or freeing it loses none. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_watch_ready_async(const distkv_watch *watch);
+
+/**
+ * Returns the position after the last event that was taken, for distkv_options_set_cursor. It also advances while
+ * nothing changes, and can be read after the watch is closed. Never blocks. Since API version 5.
+ *
+ * @param cursor Receives printable ASCII, not NUL-terminated, NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
+ */
+distkv_error *distkv_watch_cursor(const distkv_watch *watch,
+                                  distkv_bytes **cursor);
+
+/**
+ * Closes a watch, and wakes the threads and futures that wait for it; distkv_watch_next then returns DISTKV_CLOSED.
+ * The handle must still be freed. Closing twice is not an error. Never blocks. Since API version 5.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
+ */
+distkv_error *distkv_watch_close(const distkv_watch *watch);
+
+/**
+ * Frees a watch, and closes it first if it is still open. Its events stay valid. NULL does nothing; neither does a
+ * watch opened before a fork, in the child. No other thread may be using the handle. Since API version 5.
+ */
+void distkv_watch_free(distkv_watch *watch);
+
+/**
+ * Returns the key that changed; empty for the synced marker, and if `event` is NULL. Borrowed, and valid until
+ * distkv_event_free. Thread-safe. Since API version 5.
+ */
+distkv_slice distkv_event_key(const distkv_event *event);
+
+/**
+ * Returns the new value; empty for a delete, for the synced marker, and if `event` is NULL. Borrowed, and valid
+ * until distkv_event_free. Thread-safe. Since API version 5.
+ */
+distkv_slice distkv_event_value(const distkv_event *event);
+
+/**
+ * Returns whether the key was deleted or has expired. false for the synced marker, and if `event` is NULL.
+ * Thread-safe. Since API version 5.
+ */
+bool distkv_event_deleted(const distkv_event *event);
+
+/**
+ * Returns whether this is the marker that distkv_options_set_mark_synced asks for, and not a change. false if
+ * `event` is NULL. Thread-safe. Since API version 5.
+ */
+bool distkv_event_synced(const distkv_event *event);
+
+/**
+ * Returns the revision of the change; 0 if `event` is NULL. Thread-safe. Since API version 5.
+ */
+uint64_t distkv_event_revision(const distkv_event *event);
+
+/**
+ * Returns the position after this event, for distkv_options_set_cursor: printable ASCII, not NUL-terminated; empty
+ * if `event` is NULL. Borrowed, and valid until distkv_event_free. Thread-safe. Since API version 5.
+ */
+distkv_slice distkv_event_cursor(const distkv_event *event);
+
+/**
+ * Frees an event and invalidates the slices borrowed from it. NULL does nothing. No other thread may be using it.
+ * Since API version 5.
+ */
+void distkv_event_free(distkv_event *event);
+
+/**
+ * Blocks until the caller is the leader of an election. Resign with distkv_lock_release. `ttl_ms`, `wait_ms` and
+ * `lock` are as for distkv_client_lock. Since API version 5.
+ *
+ * @param name  The election is stored in the key "_elections/NAME". Borrowed for the call.
+ * @param value What others read while the caller leads, such as its address. Borrowed for the call.
+ * @return As distkv_client_lock.
+ */
+distkv_error *distkv_client_campaign(const distkv_client *client,
+                                     distkv_slice name,
+                                     distkv_slice value,
+                                     uint64_t ttl_ms,
+                                     uint32_t wait_ms,
+                                     distkv_lock **lock);
+
+/**
+ * Asynchronous form of distkv_client_campaign, with the same arguments. Cancel the future to stop waiting; freeing
+ * it does not. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_campaign_async(const distkv_client *client,
+                                            distkv_slice name,
+                                            distkv_slice value,
+                                            uint64_t ttl_ms,
+                                            uint32_t wait_ms);
+
+/**
+ * Reads the current leader of an election. An election without a leader is not an error. Since API version 5.
+ *
+ * @param name    Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param value   Receives the leader's value, NULL if there is no leader and on failure. Free it with
+ *                distkv_bytes_free.
+ * @param token   Receives the leader's fencing token, 0 if there is no leader and on failure. May be NULL.
+ * @return As distkv_client_get.
+ */
+distkv_error *distkv_client_leader(const distkv_client *client,
+                                   distkv_slice name,
+                                   const distkv_options *options,
+                                   distkv_bytes **value,
+                                   uint64_t *token);
+
+/**
+ * Asynchronous form of distkv_client_leader, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_value returns its result, with the token as the revision.
+ * Thread-safe.
+ */
+distkv_future *distkv_client_leader_async(const distkv_client *client,
+                                          distkv_slice name,
+                                          const distkv_options *options);
+
+/**
+ * Watches an election. The events are the current leader, if there is one, and then each change. An event has the
+ * leader's value, and its token as the revision; distkv_event_deleted means that there is no leader. Since API
+ * version 5.
+ *
+ * @param name    Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param watch   Receives the watch, NULL on failure. Free it with distkv_watch_free.
+ * @return As distkv_client_watch.
+ */
+distkv_error *distkv_client_observe(const distkv_client *client,
+                                    distkv_slice name,
+                                    const distkv_options *options,
+                                    distkv_watch **watch);
+
+/**
+ * Asynchronous form of distkv_client_observe, with the same arguments. Since API version 5.
+ *
+ * @return A future, never NULL; distkv_future_get_watch returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_observe_async(const distkv_client *client,
+                                           distkv_slice name,
+                                           const distkv_options *options);
 
 /**
  * Returns the status of the responding node and its cluster as a JSON object {"node", "cluster", "address",
@@ -2194,7 +2883,8 @@ distkv_error *distkv_future_get_revision(const distkv_future *future,
                                          uint64_t *revision);
 
 /**
- * Takes the result of distkv_client_get_async or distkv_transaction_get_async. Blocks until the future is complete.
+ * Takes the result of distkv_client_get_async, distkv_transaction_get_async or distkv_client_leader_async. Blocks
+ * until the future is complete.
  *
  * @param found    Receives whether the key has a value, false on failure. May be NULL.
  * @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not NULL.
@@ -2209,10 +2899,12 @@ distkv_error *distkv_future_get_value(const distkv_future *future,
                                       uint64_t *revision);
 
 /**
- * Takes the result of distkv_client_delete_async. Blocks until the future is complete.
+ * Takes the result of distkv_client_delete_async, distkv_client_set_ttl_async, distkv_client_clear_ttl_async or
+ * distkv_lock_release_async. Blocks until the future is complete.
  *
- * @param existed Receives whether the key had a value, false on failure. May be NULL.
- * @return As distkv_client_delete; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+ * @param existed Receives whether the key had a value or the lock was held, false on failure. May be NULL.
+ * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+ * Thread-safe.
  */
 distkv_error *distkv_future_get_existed(const distkv_future *future,
                                         bool *existed);

@@ -11,11 +11,12 @@
 /// `error()` ask instead. That is all there is to exceptions: with -fno-exceptions the same programs compile, and
 /// `value()` ends the process where it would have thrown.
 ///
-/// Handles (node, client, scan, batch, checks, future) can be moved, not copied, and free what they hold. One that was
-/// moved from answers errc::invalid_argument. What they give (bytes, value) can be copied, and outlives them.
+/// Handles (node, client, scan, batch, checks, lease, lock, watch, future) can be moved, not copied, and free what they
+/// hold. One that was moved from answers errc::invalid_argument. What they give (bytes, value, event) can be copied, and
+/// outlives them.
 ///
-/// Threads: nodes, clients and futures may be used from any number of threads at once, but not be moved or destroyed
-/// meanwhile. A scan, batch or list of checks is for one thread at a time.
+/// Threads: nodes, clients, leases, locks, watches and futures may be used from any number of threads at once, but not
+/// be moved or destroyed meanwhile. A scan, batch or list of checks is for one thread at a time.
 ///
 /// fork(): handles made before a fork answer errc::forked in the child; it opens its own.
 
@@ -26,12 +27,16 @@
 #include "distkv/batch.hpp"
 #include "distkv/bytes.hpp"
 #include "distkv/client.hpp"
+#include "distkv/coordination.hpp"
 #include "distkv/error.hpp"
 #include "distkv/future.hpp"
+#include "distkv/lease.hpp"
+#include "distkv/lock.hpp"
 #include "distkv/log.hpp"
 #include "distkv/node.hpp"
 #include "distkv/options.hpp"
 #include "distkv/scan.hpp"
 #include "distkv/transaction.hpp"
+#include "distkv/watch.hpp"
 
 #endif

@@ -11,10 +11,10 @@
  * any call over the network may also return DISTKV_UNAUTHENTICATED or DISTKV_PERMISSION_DENIED.
  *
  * Handles (distkv_options, distkv_node, distkv_client, distkv_scan, distkv_batch, distkv_answers,
- * distkv_transaction, distkv_checks, distkv_future, distkv_bytes, distkv_error) are allocated by the
- * library. Free each exactly once with its _free function, when no other thread is using it; freeing NULL
- * does nothing. Closing does not free: calls on a closed handle return DISTKV_CLOSED, while using a freed
- * handle is undefined behaviour.
+ * distkv_transaction, distkv_checks, distkv_lease, distkv_lock, distkv_watch, distkv_event, distkv_future,
+ * distkv_bytes, distkv_error) are allocated by the library. Free each exactly once with its _free function,
+ * when no other thread is using it; freeing NULL does nothing. Closing does not free: calls on a closed
+ * handle return DISTKV_CLOSED, while using a freed handle is undefined behaviour.
  *
  * Futures: calls block until they complete. Their _async forms return a distkv_future immediately, which
  * any thread can wait for, poll, cancel or attach a callback to.
@@ -22,14 +22,16 @@
  * Bytes: inputs are copied or read during the call and never retained. The caller frees a returned
  * distkv_bytes. A returned distkv_slice is borrowed from its handle; each function documents the lifetime.
  *
- * Threads: nodes, clients, transactions and futures are thread-safe. A scan is for one thread at a time.
- * Other handles may be read concurrently, but not while another thread modifies or frees them.
+ * Threads: nodes, clients, transactions, leases, locks, watches and futures are thread-safe. A scan is for
+ * one thread at a time. Other handles may be read concurrently, but not while another thread modifies or
+ * frees them.
  *
- * fork(): in the child, an inherited node, client, scan, transaction or future returns DISTKV_FORKED, and
- * freeing it does nothing, because its threads exist only in the parent. The parent is unaffected. The
- * child can open its own handles. If the parent has ever opened a node on disk, the child cannot open one,
- * and its exit() skips the exit handlers and static destructors that the parent registered. Only fork() is
- * detected, not vfork() or a raw clone(), after which only exec and _exit are allowed anyway.
+ * fork(): in the child, an inherited node, client, scan, transaction, lease, lock, watch or future returns
+ * DISTKV_FORKED, and freeing it does nothing, because its threads exist only in the parent. The parent is
+ * unaffected and keeps its leases and locks. The child can open its own handles. If the parent has ever
+ * opened a node on disk, the child cannot open one, and its exit() skips the exit handlers and static
+ * destructors that the parent registered. Only fork() is detected, not vfork() or a raw clone(), after which
+ * only exec and _exit are allowed anyway.
  *
  * The library installs no signal handlers, never unwinds into the caller (an internal bug returns
  * DISTKV_INTERNAL), and stays loaded after dlclose().

@@ -3,6 +3,7 @@
 #ifndef DISTKV_BATCH_HPP
 #define DISTKV_BATCH_HPP
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <iterator>
@@ -14,6 +15,8 @@
 
 #include "bytes.hpp"
 #include "error.hpp"
+#include "options.hpp"
+#include "settings.hpp"
 
 namespace distkv {
 
@@ -25,6 +28,16 @@ public:
 
     /// Adds that a key is to get a value. If that fails, the batch is as it was.
     result<void> put(slice key, slice value) { return detail::outcome(distkv_batch_put(handle_.get(), key, value)); }
+
+    /// Adds a put of a key that expires after a TTL, or with a lease. client::batch rejects such a batch; commit it.
+    result<void> put_with(slice key, slice value, std::chrono::milliseconds ttl)
+    {
+        return detail::outcome(distkv_batch_put_ttl(handle(), key, value, detail::to_ttl(ttl)));
+    }
+    result<void> put_with(slice key, slice value, lease_id id)
+    {
+        return detail::outcome(distkv_batch_put_lease(handle(), key, value, static_cast<std::uint64_t>(id)));
+    }
 
     /// Adds that a key is to be removed.
     result<void> erase(slice key) { return detail::outcome(distkv_batch_delete(handle_.get(), key)); }

@@ -18,6 +18,7 @@
 #include "access.hpp"
 #include "batch.hpp"
 #include "bytes.hpp"
+#include "coordination.hpp"
 #include "error.hpp"
 #include "future.hpp"
 #include "options.hpp"
@@ -29,8 +30,11 @@ namespace distkv {
 
 /// A client: the verbs, over a node in this process (node::client) or over the network. Keys have 1 byte to 16 KiB,
 /// values up to 8 MiB. A change is safe on a majority of the key's replicas when its call returns.
-/// The methods for users, roles and tokens are in access.hpp; transact, commit and increment in transaction.hpp.
-class client : public detail::access_methods<client>, public detail::transaction_methods<client> {
+/// The methods for users, roles and tokens are in access.hpp; transact, commit and increment in transaction.hpp;
+/// those for TTLs, leases, locks, elections and watches in coordination.hpp.
+class client : public detail::access_methods<client>,
+               public detail::transaction_methods<client>,
+               public detail::coordination_methods<client> {
 public:
     /// Connects to a cluster, and blocks until a member has answered. `endpoints` are members to ask, "HOST:PORT",
     /// several separated by commas. The timeout (default: 5 s) is also that of the client's calls.
@@ -83,7 +87,7 @@ public:
     }
     future<std::optional<value>> get_async(slice key, const read_options &options = {}) const
     {
-        return detail::begin(options, take_value, [&](const distkv_options *settings) {
+        return detail::begin(options, detail::take_value, [&](const distkv_options *settings) {
             return distkv_client_get_async(handle(), key, settings);
         });
     }
@@ -421,13 +425,6 @@ private:
         std::uint64_t revision = 0;
         distkv_error *failure = distkv_future_get_revision(from, &revision);
         return detail::outcome(failure, revision);
-    }
-    static result<std::optional<value>> take_value(const distkv_future *from)
-    {
-        distkv_bytes *bytes = nullptr;
-        std::uint64_t revision = 0;
-        distkv_error *failure = distkv_future_get_value(from, nullptr, &bytes, &revision);
-        return detail::outcome(failure, detail::to_value(bytes, revision));
     }
     static result<bool> take_existed(const distkv_future *from)
     {

@@ -4,6 +4,7 @@
 #define DISTKV_FUTURE_HPP
 
 #include <chrono>
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
@@ -99,6 +100,14 @@ future<T> begin(settings &&settings, result<T> (*take)(const distkv_future *), B
 inline result<void> take_nothing(const distkv_future *from)
 {
     return outcome(distkv_future_error(from));
+}
+
+inline result<std::optional<value>> take_value(const distkv_future *from)
+{
+    distkv_bytes *found = nullptr;
+    std::uint64_t revision = 0;
+    distkv_error *failure = distkv_future_get_value(from, nullptr, &found, &revision);
+    return outcome(failure, to_value(found, revision));
 }
 
 template <distkv_error *(*Get)(const distkv_future *, distkv_bytes **)>

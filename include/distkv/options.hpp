@@ -58,6 +58,46 @@ struct write_options {
     bool if_absent = false;
 };
 
+/// The id of a lease; see lease::id. Cast it to and from std::uint64_t to send it to another process.
+enum class lease_id : std::uint64_t {};
+
+/// Identifies one acquisition of a lock; see lock::fence. A write with a fence is refused once that lock is lost. It is
+/// plain data, and may be sent to another process.
+struct fence {
+    /// The key that stores the lock.
+    std::string key = {};
+    std::uint64_t token = 0;
+};
+
+/// Of client::put_with. Without a TTL or a lease the key does not expire, even if it had one before.
+struct put_options {
+    /// The key is deleted after this time. Cannot be combined with a lease.
+    std::optional<std::chrono::milliseconds> ttl = {};
+    /// The key is deleted when this lease ends.
+    std::optional<lease_id> lease = {};
+    /// Only while this lock is held; else errc::conflict.
+    std::optional<distkv::fence> fence = {};
+    /// These are as in write_options.
+    time_limit timeout = {};
+    std::optional<std::uint64_t> if_revision = {};
+    bool if_absent = false;
+};
+
+/// Of a watch. Set exactly one of `key` and `prefix`.
+struct watch_options {
+    std::optional<std::string> key = {};
+    /// The empty prefix matches all keys.
+    std::optional<std::string> prefix = {};
+    /// Deliver the existing keys in key order first, and then the changes, with no gap. Ignored with a cursor.
+    bool initial = false;
+    /// Deliver one extra event (event::synced) when the watch has caught up with the state at its start.
+    bool mark_synced = false;
+    /// Resume after this cursor, from a watch on the same key or prefix and cluster.
+    std::optional<std::string> cursor = {};
+    /// Of opening it.
+    time_limit timeout = {};
+};
+
 /// Of a scan: all keys that begin with a prefix, or those from `start` up to `end` and without it.
 struct scan_options {
     std::string prefix = {};

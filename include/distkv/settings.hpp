@@ -10,6 +10,7 @@
 #include <string>
 #include <utility>
 
+#include "bytes.hpp"
 #include "options.hpp"
 
 namespace distkv {
@@ -25,6 +26,23 @@ inline std::uint32_t to_ms(std::chrono::milliseconds time) noexcept
 inline std::uint32_t to_wait(time_limit timeout) noexcept
 {
     return timeout ? std::max<std::uint32_t>(to_ms(*timeout), 1) : 0;
+}
+
+/// A TTL for the C interface. A negative one becomes 0, which the library rejects.
+inline std::uint64_t to_ttl(std::chrono::milliseconds time) noexcept
+{
+    return static_cast<std::uint64_t>(std::max<std::chrono::milliseconds::rep>(time.count(), 0));
+}
+
+inline std::chrono::milliseconds from_ms(std::uint64_t ms) noexcept
+{
+    return std::chrono::milliseconds(static_cast<std::chrono::milliseconds::rep>(ms));
+}
+
+/// Borrows the key of a fence.
+inline distkv_fence to_fence(const fence &from) noexcept
+{
+    return {slice(from.key), from.token};
 }
 
 /// The options of the C interface, made of those above. None are made as long as nothing is set. The first setting that
@@ -43,6 +61,32 @@ public:
         within(options.timeout);
         set(distkv_options_set_if_revision, options.if_revision);
         flag(distkv_options_set_if_absent, options.if_absent);
+    }
+    settings(const write_options &options, const fence &held) : settings(options)
+    {
+        tell(distkv_options_set_fence, to_fence(held));
+    }
+    settings(const put_options &options)
+        : settings(write_options{options.timeout, options.if_revision, options.if_absent})
+    {
+        if (options.ttl) {
+            tell(distkv_options_set_ttl_ms, to_ttl(*options.ttl));
+        }
+        if (options.lease) {
+            tell(distkv_options_set_lease, static_cast<std::uint64_t>(*options.lease));
+        }
+        if (options.fence) {
+            tell(distkv_options_set_fence, to_fence(*options.fence));
+        }
+    }
+    settings(const watch_options &options)
+    {
+        within(options.timeout);
+        binary(distkv_options_set_key, options.key);
+        binary(distkv_options_set_prefix, options.prefix);
+        flag(distkv_options_set_initial, options.initial);
+        flag(distkv_options_set_mark_synced, options.mark_synced);
+        binary(distkv_options_set_cursor, options.cursor);
     }
     settings(const scan_options &options)
     {
@@ -150,6 +194,12 @@ private:
     {
         if (value) {
             tell(apply, value->c_str());
+        }
+    }
+    void binary(setter<distkv_slice> apply, const std::optional<std::string> &value)
+    {
+        if (value) {
+            tell<distkv_slice>(apply, slice(*value));
         }
     }
     void range(setter<distkv_slice> apply, const std::string &value)

@@ -3,6 +3,7 @@
 #ifndef DISTKV_TRANSACTION_HPP
 #define DISTKV_TRANSACTION_HPP
 
+#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <exception>
@@ -121,6 +122,23 @@ public:
     result<void> put(slice key, slice value) const
     {
         return detail::outcome(distkv_transaction_put(handle_, key, value));
+    }
+
+    /// Buffers a put of a key that expires after a TTL, or with a lease. If the lease has ended, the transaction fails
+    /// with errc::not_found.
+    result<void> put_with(slice key, slice value, std::chrono::milliseconds ttl) const
+    {
+        return detail::outcome(distkv_transaction_put_ttl(handle_, key, value, detail::to_ttl(ttl)));
+    }
+    result<void> put_with(slice key, slice value, lease_id id) const
+    {
+        return detail::outcome(distkv_transaction_put_lease(handle_, key, value, static_cast<std::uint64_t>(id)));
+    }
+
+    /// Makes the commit depend on a lock. If that is lost, the transaction fails with errc::conflict and is not retried.
+    result<void> fence(const distkv::fence &held) const
+    {
+        return detail::outcome(distkv_transaction_fence(handle_, detail::to_fence(held)));
     }
 
     /// Buffers a delete. After a failure the commit fails too.
@@ -254,18 +272,24 @@ public:
     /// fails, nothing is written, and the error is errc::conflict with the check's index in error::failed_check.
     result<std::vector<change>> commit(const checks &conditions, const batch &writes, time_limit timeout = {}) const
     {
-        distkv_answers *made = nullptr;
-        distkv_error *failure = settings(timeout).call([&](const distkv_options *options) {
-            return distkv_client_commit(client_handle(), conditions.handle(), writes.handle(), options, &made);
-        });
-        return to_changes(failure, made);
+        return run_commit(conditions, writes, timeout);
     }
     future<std::vector<change>> commit_async(const checks &conditions, const batch &writes,
                                              time_limit timeout = {}) const
     {
-        return begin(timeout, take_converted<std::vector<change>, to_changes>, [&](const distkv_options *options) {
-            return distkv_client_commit_async(client_handle(), conditions.handle(), writes.handle(), options);
-        });
+        return begin_commit(conditions, writes, timeout);
+    }
+
+    /// `commit` while a lock is held. If it is lost, the error is errc::conflict without a failed check.
+    result<std::vector<change>> commit_with(const checks &conditions, const batch &writes, const fence &held,
+                                            time_limit timeout = {}) const
+    {
+        return run_commit(conditions, writes, settings(write_options{timeout}, held));
+    }
+    future<std::vector<change>> commit_with_async(const checks &conditions, const batch &writes, const fence &held,
+                                                  time_limit timeout = {}) const
+    {
+        return begin_commit(conditions, writes, settings(write_options{timeout}, held));
     }
 
     /// Atomically adds to the decimal integer stored in a key, and returns the new value. An absent key counts as 0.
@@ -287,6 +311,23 @@ public:
 
 private:
     const distkv_client *client_handle() const noexcept { return static_cast<const Client *>(this)->handle(); }
+
+    result<std::vector<change>> run_commit(const checks &conditions, const batch &writes, settings &&with) const
+    {
+        distkv_answers *made = nullptr;
+        distkv_error *failure = with.call([&](const distkv_options *options) {
+            return distkv_client_commit(client_handle(), conditions.handle(), writes.handle(), options, &made);
+        });
+        return to_changes(failure, made);
+    }
+
+    future<std::vector<change>> begin_commit(const checks &conditions, const batch &writes, settings &&with) const
+    {
+        return begin(
+            std::move(with), take_converted<std::vector<change>, to_changes>, [&](const distkv_options *options) {
+                return distkv_client_commit_async(client_handle(), conditions.handle(), writes.handle(), options);
+            });
+    }
 
     static result<std::vector<change>> to_changes(distkv_error *failure, distkv_answers *from)
     {

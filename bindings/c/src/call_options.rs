@@ -94,8 +94,8 @@ pub extern "C" fn distkv_options_set_prefer(
     })
 }
 
-/// Scan: only keys with this prefix (copied, at most 16 KiB, empty for all keys). Cannot be combined with a
-/// start or an end. Default: all keys.
+/// Scan or watch: only keys with this prefix (copied, at most 16 KiB, empty for all keys). Cannot be combined with
+/// the start or end of a scan, or the key of a watch. Default for a scan: all keys.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -105,6 +105,7 @@ pub extern "C" fn distkv_options_set_prefix(
 ) -> *mut distkv_error {
     set(options, |options| {
         options.scan.prefix = bound(prefix, "prefix")?;
+        options.watch.prefix = Some(options.scan.prefix.clone().unwrap_or_default());
         Ok(())
     })
 }

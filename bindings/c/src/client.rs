@@ -81,13 +81,14 @@ fn open(
 ///
 /// @param key      1 byte to 16 KiB. Borrowed for the call.
 /// @param value    0 bytes to 8 MiB. Borrowed for the call.
-/// @param options  Call options (timeout, if_revision), NULL for the client's defaults. Read during the call
-///                 only.
+/// @param options  Call options (timeout, if_revision, ttl, lease, fence), NULL for the client's defaults. Read
+///                 during the call only.
 /// @param revision Receives the value's revision, 0 on failure. May be NULL.
 /// @return NULL, or DISTKV_INVALID_ARGUMENT (such as an empty key), DISTKV_TOO_LARGE, DISTKV_UNAVAILABLE,
 /// DISTKV_TIMEOUT, DISTKV_OVERLOADED, DISTKV_STORAGE_FULL, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
-/// DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL; and DISTKV_CONFLICT if the key does not have the
-/// revision if_revision, in which case nothing is written. Thread-safe.
+/// DISTKV_CANCELLED, DISTKV_SESSION_EXPIRED, DISTKV_INTERNAL. Nothing is written with DISTKV_CONFLICT (the key does
+/// not have the revision if_revision, or the lock of the fence is lost), DISTKV_NOT_FOUND (the lease has ended) and
+/// DISTKV_UNSUPPORTED (a TTL, lease or fence below feature level 4). Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_put(
     client: *const distkv_client,
@@ -126,7 +127,8 @@ fn put(
     let client = distkv_client::get(client)?;
     let key = bytes::copy(key, "key", KEY_BYTES)?;
     let value = bytes::copy(value, "value", VALUE_BYTES)?;
-    Ok(client.put(key, value, distkv_options::for_call(options)))
+    let (expiry, fence) = (distkv_options::expiry(options)?, distkv_options::fence(options)?);
+    Ok(client.put_with(key, value, expiry, fence, distkv_options::for_call(options)))
 }
 
 /// Reads the value of a key. By default the read is linearizable: it sees every write acknowledged before the
@@ -191,8 +193,8 @@ fn get(
 /// not an error.
 ///
 /// @param key     1 byte to 16 KiB. Borrowed for the call.
-/// @param options Call options (timeout, if_revision), NULL for the client's defaults. Read during the call
-///                only.
+/// @param options Call options (timeout, if_revision, fence), NULL for the client's defaults. Read during the
+///                call only.
 /// @param existed Receives whether the key had a value, false on failure. May be NULL.
 /// @return As distkv_client_put. Thread-safe.
 #[unsafe(no_mangle)]
@@ -228,12 +230,13 @@ fn delete(
 ) -> Result<Op<bool>> {
     let client = distkv_client::get(client)?;
     let key = bytes::copy(key, "key", KEY_BYTES)?;
-    Ok(client.delete(key, distkv_options::for_call(options)))
+    Ok(client.delete_with(key, distkv_options::fence(options)?, distkv_options::for_call(options)))
 }
 
 /// Closes a client: calls in flight end with DISTKV_CLOSED or DISTKV_CANCELLED, later ones on this handle return
-/// DISTKV_CLOSED. The handle must still be freed. Other clients and the in-process node are unaffected. Closing
-/// twice is not an error; a second close waits for the first, except inside a callback.
+/// DISTKV_CLOSED. The handle must still be freed. Its watches end, and its leases and locks are no longer renewed,
+/// so they expire. Other clients and the in-process node are unaffected. Closing twice is not an error; a second
+/// close waits for the first, except inside a callback.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]

@@ -102,7 +102,7 @@ pub extern "C" fn distkv_checks_free(checks: *mut distkv_checks) {
 ///
 /// @param checks  Up to 10,000 key checks and 256 range checks; there may be none. Read during the call only.
 /// @param writes  The puts and deletes; there may be none. Read during the call only.
-/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param options Call options (timeout, fence), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per write, as from distkv_client_batch but without per-key errors; NULL on
 ///                failure. Free it with distkv_answers_free. May be NULL.
 /// @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 3; DISTKV_CONFLICT if a check fails, in
@@ -149,7 +149,9 @@ fn commit(
         checks.0.as_ref().cloned().map_err(|error| error.again())
     })?;
     let writes = handles::look(writes, "writes", |writes| Ok(writes.changes.clone()))?;
-    Ok(client.commit(checks, writes, distkv_options::for_call(options)))
+    distkv_options::reject_expiry(options)?;
+    let fence = distkv_options::fence(options)?;
+    Ok(client.commit_with(checks, writes, fence, distkv_options::for_call(options)))
 }
 
 fn results(changed: Vec<Changed>) -> distkv_answers {

@@ -11,10 +11,11 @@ use crate::{bytes, guard, handles};
 pub const DISTKV_OK: c_int = 0;
 /// An argument is invalid; the message names it.
 pub const DISTKV_INVALID_ARGUMENT: c_int = 1;
-/// An administrative object does not exist. A missing key is not an error.
+/// An administrative object does not exist, a lease has ended, or the history that a watch needs is no longer kept.
+/// A missing key is not an error.
 pub const DISTKV_NOT_FOUND: c_int = 2;
-/// A conditional write or a check failed, or a transaction conflicted until its timeout. See
-/// distkv_error_revision and distkv_error_failed_check.
+/// A conditional write or a check failed, a transaction conflicted until its timeout, a wait for a lock timed out,
+/// or the lock of a fence was lost. See distkv_error_revision and distkv_error_failed_check.
 pub const DISTKV_CONFLICT: c_int = 3;
 /// A size or count exceeds its limit; the message gives both.
 pub const DISTKV_TOO_LARGE: c_int = 4;

@@ -23,6 +23,7 @@ use crate::{guard, handles};
 /// reports all errors through it, including invalid arguments. Owned by the caller, who frees it with
 /// distkv_future_free. May be used from any number of threads at once, and outlives the client, scan or node it
 /// came from. It always completes: by the call's timeout, on cancellation, or when its client or node closes.
+/// Waits for a lock, an event or the loss of a lease have no timeout by default.
 pub struct distkv_future {
     call: Slot<Arc<dyn Call>>,
     has_callback: AtomicBool,
@@ -47,8 +48,7 @@ pub extern "C" fn distkv_future_wait(
     guard::call(|| {
         let out = Out::optional(ready, false);
         let call = distkv_future::get(future)?;
-        let patience = if timeout_ms == 0 { FOREVER } else { milliseconds(timeout_ms) };
-        out.set(call.is_ready_within(patience)?);
+        out.set(call.is_ready_within(limit(timeout_ms).unwrap_or(FOREVER))?);
         Ok(())
     })
 }
@@ -157,7 +157,8 @@ pub extern "C" fn distkv_future_get_revision(
     })
 }
 
-/// Takes the result of distkv_client_get_async or distkv_transaction_get_async. Blocks until the future is complete.
+/// Takes the result of distkv_client_get_async, distkv_transaction_get_async or distkv_client_leader_async. Blocks
+/// until the future is complete.
 ///
 /// @param found    Receives whether the key has a value, false on failure. May be NULL.
 /// @param value    Receives the value, NULL if the key is absent and on failure; an empty value is not NULL.
@@ -185,10 +186,12 @@ pub extern "C" fn distkv_future_get_value(
     })
 }
 
-/// Takes the result of distkv_client_delete_async. Blocks until the future is complete.
+/// Takes the result of distkv_client_delete_async, distkv_client_set_ttl_async, distkv_client_clear_ttl_async or
+/// distkv_lock_release_async. Blocks until the future is complete.
 ///
-/// @param existed Receives whether the key had a value, false on failure. May be NULL.
-/// @return As distkv_client_delete; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+/// @param existed Receives whether the key had a value or the lock was held, false on failure. May be NULL.
+/// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+/// Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_future_get_existed(
     future: *const distkv_future,
@@ -342,8 +345,9 @@ pub extern "C" fn distkv_future_free(future: *mut distkv_future) {
 /// Far enough away for any caller.
 const FOREVER: Duration = Duration::MAX;
 
-fn milliseconds(timeout_ms: u32) -> Duration {
-    Duration::from_millis(timeout_ms.into())
+/// The time limit of a wait; 0 means none.
+pub(crate) fn limit(timeout_ms: u32) -> Option<Duration> {
+    (timeout_ms != 0).then(|| Duration::from_millis(timeout_ms.into()))
 }
 
 impl distkv_future {
@@ -367,7 +371,7 @@ impl distkv_future {
     }
 
     /// Takes a result of that type, once it is there.
-    fn take<R: 'static>(future: *const distkv_future) -> Result<R> {
+    pub(crate) fn take<R: 'static>(future: *const distkv_future) -> Result<R> {
         let mut place: Option<R> = None;
         distkv_future::get(future)?.give(&mut place)?;
         place.ok_or_else(|| Error::internal("a completed future returned no result"))

@@ -56,5 +56,5 @@ fn increment(
 ) -> Result<Op<i64>> {
     let client = distkv_client::get(client)?;
     let key = bytes::copy(key, "key", KEY_BYTES)?;
-    Ok(client.increment(key, by, distkv_options::for_call(options)))
+    Ok(client.increment(key, by, distkv_options::for_plain_write(options)?))
 }

@@ -54,6 +54,18 @@ pub mod commit;
 pub mod increment;
 pub mod prefix;
 
+pub mod ttl;
+
+pub mod lease;
+
+pub mod lock;
+
+pub mod watch;
+
+pub mod event;
+
+pub mod election;
+
 pub mod administration;
 
 pub mod access;

@@ -4,7 +4,7 @@
 use std::ptr;
 
 use kvcore::api::limits::{BATCH_BYTES, BATCH_OPERATIONS, KEY_BYTES, READ_KEYS, VALUE_BYTES};
-use kvcore::api::{Change, Changed, Entry, Error, Kind, Limits, Op, Result, Revision};
+use kvcore::api::{Change, Changed, Entry, Error, Expiry, Kind, Limits, Op, Result, Revision};
 
 use crate::answers::{Answer, distkv_answers};
 use crate::bytes::{Array, distkv_slice};
@@ -40,7 +40,7 @@ const VALUES_TO_PUT: Array = Array {
 /// An ordered list of puts and deletes. Owned by the caller, who frees it with distkv_batch_free; it depends on
 /// no other handle. Only one thread may modify it at a time.
 pub struct distkv_batch {
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<(Change, Expiry)>,
     /// Of all changes together, as the limit counts them.
     bytes: usize,
 }
@@ -48,7 +48,7 @@ pub struct distkv_batch {
 impl distkv_batch {
     /// Adds a change. One that makes no sense, or one too many, is told here and not only where the batch is sent:
     /// the caller knows which it was, and a batch that is never sent has a bound as well.
-    fn add(&mut self, change: Change) -> Result<()> {
+    fn add(&mut self, change: Change, expiry: Expiry) -> Result<()> {
         Limits::default().check_key(change.key())?;
         let too_large = |what, name, value: usize, limit: usize| {
             Error::new(Kind::TooLarge, what).with(name, value).with("limit", limit)
@@ -61,7 +61,7 @@ impl distkv_batch {
         if bytes > BATCH_BYTES {
             return Err(too_large("batch is too large", "bytes", bytes, BATCH_BYTES));
         }
-        self.changes.push(change);
+        self.changes.push((change, expiry));
         self.bytes = bytes;
         Ok(())
     }
@@ -180,7 +180,7 @@ fn put_many(
     let keys = KEYS_TO_PUT.copy(keys, count)?;
     let values = VALUES_TO_PUT.copy(values, count)?;
     let pairs = keys.into_iter().zip(values).collect();
-    Ok(client.put_many(pairs, distkv_options::for_call(options)))
+    Ok(client.put_many(pairs, distkv_options::for_plain_write(options)?))
 }
 
 fn put(revisions: Vec<Result<Revision>>) -> distkv_answers {
@@ -206,11 +206,20 @@ pub extern "C" fn distkv_batch_put(
     key: distkv_slice,
     value: distkv_slice,
 ) -> *mut distkv_error {
+    add_put(batch, key, value, Expiry::Never)
+}
+
+pub(crate) fn add_put(
+    batch: *mut distkv_batch,
+    key: distkv_slice,
+    value: distkv_slice,
+    expiry: Expiry,
+) -> *mut distkv_error {
     guard::call(|| {
         handles::change(batch, "batch", |batch| {
             let key = bytes::copy(key, "key", KEY_BYTES)?;
             let value = bytes::copy(value, "value", VALUE_BYTES)?;
-            batch.add(Change::Put { key, value })
+            batch.add(Change::Put { key, value }, expiry)
         })
     })
 }
@@ -227,7 +236,7 @@ pub extern "C" fn distkv_batch_delete(
     guard::call(|| {
         handles::change(batch, "batch", |batch| {
             let key = bytes::copy(key, "key", KEY_BYTES)?;
-            batch.add(Change::Delete { key })
+            batch.add(Change::Delete { key }, Expiry::Never)
         })
     })
 }
@@ -239,7 +248,8 @@ pub extern "C" fn distkv_batch_free(batch: *mut distkv_batch) {
 }
 
 /// Applies a batch, and blocks until each change is committed by a quorum. Changes within one partition are
-/// applied atomically and in order. A batch is not atomic across partitions. Conditions are not supported.
+/// applied atomically and in order. A batch is not atomic across partitions. Conditions, TTLs, leases and fences
+/// need distkv_client_commit.
 ///
 /// @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added
 ///                to, sent again, or freed.
@@ -283,8 +293,14 @@ fn send(
     options: *const distkv_options,
 ) -> Result<Op<Vec<Result<Changed>>>> {
     let client = distkv_client::get(client)?;
-    let changes = handles::look(batch, "batch", |batch| Ok(batch.changes.clone()))?;
-    Ok(client.batch(changes, distkv_options::for_call(options)))
+    let changes = handles::look(batch, "batch", |batch| {
+        if batch.changes.iter().any(|(_, expiry)| !matches!(expiry, Expiry::Never)) {
+            let why = "a batch with a ttl or lease must be applied with commit";
+            return Err(Error::new(Kind::InvalidArgument, why));
+        }
+        Ok(batch.changes.iter().map(|(change, _)| change.clone()).collect())
+    })?;
+    Ok(client.batch(changes, distkv_options::for_plain_write(options)?))
 }
 
 fn changed(made: Vec<Result<Changed>>) -> distkv_answers {

@@ -5,22 +5,27 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, Error, Kind, NodeOptions, Result, Retune, ScanOptions, Setting, SettingScope,
-    SettingType, Settings,
+    CallOptions, Error, Expiry, Fence, Kind, LeaseId, NodeOptions, Result, Retune, ScanOptions,
+    Setting, SettingScope, SettingType, Settings, WatchOptions,
 };
 
 use crate::error::distkv_error;
 use crate::{bytes, guard, handles};
 
-/// Options for a node, a client, a call, a scan or cluster tuning. Functions copy the options that they are
-/// given, so the caller may change, reuse or free them afterwards. A function ignores settings that do not
-/// apply to it.
+/// Options for a node, a client, a call, a scan, a watch or cluster tuning. Functions copy the options that they
+/// are given, so the caller may change, reuse or free them afterwards. A function ignores settings that do not
+/// apply to it, except that a write rejects a TTL, lease or fence that it cannot apply.
 #[derive(Default)]
 pub struct distkv_options {
     pub(crate) settings: Settings,
     tuning: Retune,
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
+    pub(crate) watch: WatchOptions,
+    pub(crate) ttl: Option<Duration>,
+    pub(crate) lease: Option<LeaseId>,
+    /// A fence that could not be copied is kept as an error, so that no write goes ahead without it.
+    pub(crate) fence: Option<Result<Fence>>,
     timeout: Option<Duration>,
 }
 
@@ -50,6 +55,50 @@ impl distkv_options {
         })
     }
 
+    /// The options of a write that supports no TTL, lease or fence. Ignoring one would leave a key that never
+    /// expires, or write without the lock.
+    pub(crate) fn for_plain_write(options: *const distkv_options) -> Result<CallOptions> {
+        distkv_options::reject_expiry(options)?;
+        match distkv_options::fence(options)? {
+            Some(_) => Err(unsupported("fence")),
+            None => Ok(distkv_options::for_call(options)),
+        }
+    }
+
+    /// Fails if a TTL or lease is set.
+    pub(crate) fn reject_expiry(options: *const distkv_options) -> Result<()> {
+        handles::look_if_any(options, |options| match options {
+            Some(distkv_options { ttl: Some(_), .. }) => Err(unsupported("ttl")),
+            Some(distkv_options { lease: Some(_), .. }) => Err(unsupported("lease")),
+            _ => Ok(()),
+        })
+    }
+
+    /// When the key of a put expires.
+    pub(crate) fn expiry(options: *const distkv_options) -> Result<Expiry> {
+        handles::look_if_any(options, |options| {
+            options.map_or(Ok(Expiry::Never), |options| Expiry::new(options.ttl, options.lease))
+        })
+    }
+
+    /// The lock that a write depends on.
+    pub(crate) fn fence(options: *const distkv_options) -> Result<Option<Fence>> {
+        handles::look_if_any(options, |options| {
+            let fence = options.and_then(|options| options.fence.as_ref());
+            fence.map(|fence| fence.as_ref().cloned().map_err(Error::again)).transpose()
+        })
+    }
+
+    /// What a watch is opened with.
+    pub(crate) fn for_watch(options: *const distkv_options) -> WatchOptions {
+        handles::look_if_any(options, |options| {
+            let Some(options) = options else { return WatchOptions::default() };
+            let mut watch = options.watch.clone();
+            watch.timeout = options.timeout;
+            watch
+        })
+    }
+
     /// What a scan looks for; how long it may wait and how fresh it is, it has in common with calls.
     pub(crate) fn for_scan(options: *const distkv_options) -> ScanOptions {
         let call = distkv_options::for_call(options);
@@ -67,6 +116,11 @@ impl distkv_options {
             options.map_or_else(Retune::default, |options| options.tuning)
         })
     }
+}
+
+fn unsupported(option: &'static str) -> Error {
+    Error::new(Kind::InvalidArgument, "this call does not support the option")
+        .with("option", option)
 }
 
 /// New options, all at their defaults; never NULL. Free them with distkv_options_free. Thread-safe;

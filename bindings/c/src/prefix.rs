@@ -101,5 +101,5 @@ fn delete_prefix(
 ) -> Result<Op<u64>> {
     let client = distkv_client::get(client)?;
     let prefix = bytes::copy(prefix, "prefix", KEY_BYTES)?;
-    Ok(client.delete_prefix(prefix, allow_all, distkv_options::for_call(options)))
+    Ok(client.delete_prefix(prefix, allow_all, distkv_options::for_plain_write(options)?))
 }

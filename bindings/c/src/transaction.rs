@@ -84,7 +84,7 @@ pub extern "C" fn distkv_transact(
                 None => Ok(()),
             }
         };
-        Ok(client.transact(run, distkv_options::for_call(options)))
+        Ok(client.transact(run, distkv_options::for_plain_write(options)?))
     });
     let outcome = outcome.unwrap_or_else(|error| Err(error.into()));
     outcome.map_or_else(handles::give, |()| ptr::null_mut())
@@ -107,7 +107,7 @@ pub extern "C" fn distkv_client_begin_transaction(
     guard::call(|| {
         let out = Out::required(transaction, "transaction", ptr::null_mut())?;
         let client = distkv_client::get(client)?;
-        let attempt = client.begin_transaction(distkv_options::for_call(options))?;
+        let attempt = client.begin_transaction(distkv_options::for_plain_write(options)?)?;
         out.set(handles::give(distkv_transaction::new(attempt)?));
         Ok(())
     })
@@ -277,7 +277,8 @@ pub extern "C" fn distkv_transaction_delete(
     write(transaction, |attempt| attempt.delete(bytes::copy(key, "key", KEY_BYTES)?))
 }
 
-fn write(
+/// Buffers something for the commit, which fails if this does.
+pub(crate) fn write(
     transaction: *const distkv_transaction,
     write: impl FnOnce(Transaction) -> Result<()>,
 ) -> *mut distkv_error {

@@ -74,7 +74,7 @@ pub extern "C" fn distkv_client_update(
         let key = bytes::copy(key, "key", KEY_BYTES)?;
         let change = change.ok_or_else(|| handles::null("change"))?;
         let make = |found| make(change, found, user_data);
-        let updated = client.update_here(key, make, distkv_options::for_call(options))?;
+        let updated = client.update_here(key, make, distkv_options::for_plain_write(options)?)?;
         out.set(updated.unwrap_or(0));
         Ok(())
     })
@@ -104,7 +104,7 @@ pub extern "C" fn distkv_client_update_async(
         let key = bytes::copy(key, "key", KEY_BYTES)?;
         let change = change.ok_or_else(|| handles::null("change"))?;
         let make = move |found| make(change, found, held.get());
-        Ok(client.update_apart(key, make, distkv_options::for_call(options)))
+        Ok(client.update_apart(key, make, distkv_options::for_plain_write(options)?))
     };
     distkv_future::begin(start, |revision| Ok(revision.unwrap_or(0)))
 }

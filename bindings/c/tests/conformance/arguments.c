@@ -49,6 +49,15 @@ const char *text(struct call *call, const char *name)
     return value->valuestring;
 }
 
+uint64_t number(struct call *call, const cJSON *value)
+{
+    if (!cJSON_IsNumber(value) || value->valuedouble < 0) {
+        impossible(call, "expected a number that is not negative, for", call->verb);
+        return 0;
+    }
+    return (uint64_t)value->valuedouble;
+}
+
 /* The settings that C has, by the names that scripts have for them. */
 static const struct {
     const char *name;
@@ -62,6 +71,11 @@ static const struct {
     {.name = "timeout_ms", .u32 = distkv_options_set_timeout_ms},
     {.name = "if_revision", .u64 = distkv_options_set_if_revision},
     {.name = "if_absent", .flag = distkv_options_set_if_absent},
+    {.name = "ttl_ms", .u64 = distkv_options_set_ttl_ms},
+    {.name = "key", .slice = distkv_options_set_key},
+    {.name = "initial", .flag = distkv_options_set_initial},
+    {.name = "mark_synced", .flag = distkv_options_set_mark_synced},
+    {.name = "cursor", .slice = distkv_options_set_cursor},
     {.name = "prefix", .slice = distkv_options_set_prefix},
     {.name = "start", .slice = distkv_options_set_start},
     {.name = "end", .slice = distkv_options_set_end},
@@ -153,6 +167,12 @@ bool ready(struct call *call)
     if (call->error == NULL && cJSON_HasObjectItem(call->with, "prefer")) {
         int prefer = choice(call, "prefer", preferences, 2);
         call->error = distkv_options_set_prefer(call->options, prefer);
+    }
+    if (call->error == NULL && cJSON_HasObjectItem(call->with, "lease")) {
+        call->error = distkv_options_set_lease(call->options, lease_of(call, argument(call, "lease")));
+    }
+    if (call->error == NULL && cJSON_HasObjectItem(call->with, "fence")) {
+        call->error = distkv_options_set_fence(call->options, fence_of(call, argument(call, "fence")));
     }
     if (call->error == NULL && call->with->child != NULL) {
         impossible(call, "there is no argument", call->with->child->string);

@@ -11,7 +11,7 @@ static const struct verb {
     const char *name;
     enum target target;
     void (*make)(struct call *call);
-    /* Whether there is a form that returns at once. A thread stands in for it where there is none. */
+    /* Whether the runner uses a form that returns at once. Otherwise a thread stands in for it. */
     bool has_future;
 } verbs[] = {
     {"put", CLIENT, put, true},
@@ -27,6 +27,21 @@ static const struct verb {
     {"increment", CLIENT, increment, true},
     {"count", CLIENT, count_keys, true},
     {"delete_prefix", CLIENT, delete_prefix, true},
+    {"ttl", CLIENT, read_ttl, false},
+    {"set_ttl", CLIENT, set_ttl, false},
+    {"lease", CLIENT, create_lease, false},
+    {"revoke", CLIENT, revoke_lease, false},
+    {"lock", CLIENT, acquire, false},
+    {"try_lock", CLIENT, acquire, false},
+    {"campaign", CLIENT, acquire, false},
+    {"leader", CLIENT, leader, false},
+    {"release", CLIENT, release, false},
+    {"is_lost", CLIENT, is_lost, false},
+    {"wait_lost", CLIENT, wait_lost, false},
+    {"watch", CLIENT, open_watch, false},
+    {"observe", CLIENT, open_watch, false},
+    {"events", CLIENT, take_events, false},
+    {"unwatch", CLIENT, unwatch, false},
     {"status", CLIENT, status, true},
     {"members", CLIENT, members, true},
     {"ring", CLIENT, ring, true},

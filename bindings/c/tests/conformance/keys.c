@@ -197,6 +197,12 @@ static distkv_batch *read_batch(struct call *call, const char *name)
         if (strcmp(what, "put") == 0) {
             distkv_slice value = slice(call, cJSON_GetArrayItem(change, 2));
             call->error = distkv_batch_put(batch, key, value);
+        } else if (strcmp(what, "put_ttl") == 0) {
+            distkv_slice value = slice(call, cJSON_GetArrayItem(change, 2));
+            call->error = distkv_batch_put_ttl(batch, key, value, number(call, cJSON_GetArrayItem(change, 3)));
+        } else if (strcmp(what, "put_lease") == 0) {
+            distkv_slice value = slice(call, cJSON_GetArrayItem(change, 2));
+            call->error = distkv_batch_put_lease(batch, key, value, lease_of(call, cJSON_GetArrayItem(change, 3)));
         } else if (strcmp(what, "delete") == 0) {
             call->error = distkv_batch_delete(batch, key);
         } else {

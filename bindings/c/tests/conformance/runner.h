@@ -6,6 +6,8 @@
  *   calls.c       one call, from its verb to what it came to
  *   keys.c        the verbs for keys, made into calls of distkv.h
  *   transact.c    the `transact` operation
+ *   coordination.c  the operations for TTLs, leases, locks, elections and watches
+ *   handles.c     the watches, leases and locks of a script, by name
  *   cluster.c     the verbs for clusters, nodes and clients
  *   arguments.c   the arguments of a call, and the options that most of them become
  *   value.c       values of a script, and whether a result is what was expected
@@ -51,6 +53,8 @@ struct call {
     distkv_client *client;
     /* Whether clients of a node go through the network. */
     bool thin;
+    /* Those of its script. */
+    struct handles *handles;
     /* Its arguments. What is taken out of them moves to `used`, and what nobody takes is not known. */
     cJSON *with, *used;
     distkv_options *options;
@@ -92,6 +96,7 @@ void impossible(struct call *call, const char *what, const char *name);
 /* Takes an argument out of those that are left; NULL if there is none. */
 cJSON *argument(struct call *call, const char *name);
 const char *text(struct call *call, const char *name);
+uint64_t number(struct call *call, const cJSON *value);
 /* Bytes in any of the forms that a script has for them. */
 distkv_slice bytes(struct call *call, const char *name);
 distkv_slice slice(struct call *call, const cJSON *value);
@@ -119,7 +124,45 @@ cJSON *scanned(distkv_slice key, distkv_slice value, bool keys_only);
 /* transact.c */
 void transact(struct call *call);
 
-/* cluster.c: likewise. */
+/* handles.c */
+
+/* A watch, a lease or a lock. */
+struct handle {
+    cJSON *name;
+    distkv_watch *watch;
+    distkv_event *last_event;
+    distkv_lease *lease;
+    distkv_lock *lock;
+    struct handle *older;
+};
+struct handles {
+    pthread_mutex_t mutex;
+    struct handle *newest;
+};
+enum { WATCH = 1, LEASE = 2, LOCK = 4 };
+
+void keep_handle(struct call *call, const char *name, struct handle handle);
+/* The newest handle with a name. Unless it is one of `kinds`, the call fails and the result is an empty handle. */
+struct handle *find_handle(struct call *call, const cJSON *name, int kinds);
+uint64_t lease_of(struct call *call, const cJSON *name);
+distkv_fence fence_of(struct call *call, const cJSON *name);
+void free_handles(struct handles *handles);
+
+/* coordination.c: each makes a blocking call. */
+void read_ttl(struct call *call);
+void set_ttl(struct call *call);
+void create_lease(struct call *call);
+void revoke_lease(struct call *call);
+void acquire(struct call *call);
+void leader(struct call *call);
+void release(struct call *call);
+void is_lost(struct call *call);
+void wait_lost(struct call *call);
+void open_watch(struct call *call);
+void take_events(struct call *call);
+void unwatch(struct call *call);
+
+/* cluster.c: each makes the call, or begins it. */
 void status(struct call *call);
 void members(struct call *call);
 void ring(struct call *call);

@@ -29,6 +29,7 @@ struct stage {
     /* In the order in which they came; of several with one name the last one has it. */
     struct named all[MOST];
     int count;
+    struct handles handles;
     cJSON *saved;
     /* Paths by the names that the script has for them. */
     cJSON *directories;
@@ -200,6 +201,7 @@ static struct call *prepare(struct stage *stage, const cJSON *step, struct why *
     }
     struct call *call = new_call(verb, arguments);
     call->thin = stage->thin;
+    call->handles = &stage->handles;
     if (strcmp(verb, "open") != 0 && strcmp(verb, "connect") != 0 && strcmp(verb, "write") != 0) {
         const struct named *target = find(stage, on != NULL ? on : "client", false);
         if (target == NULL) {
@@ -369,6 +371,7 @@ static bool clear(struct stage *stage, struct why *why)
         distkv_client_free(stage->all[i].client);
         distkv_node_free(stage->all[i].node);
     }
+    free_handles(&stage->handles);
     const cJSON *path;
     cJSON_ArrayForEach(path, stage->directories) {
         nftw(path->valuestring, remove_entry, 16, FTW_DEPTH | FTW_PHYS);
@@ -382,7 +385,7 @@ static bool clear(struct stage *stage, struct why *why)
 
 bool play(const cJSON *script, bool thin, struct why *why)
 {
-    struct stage stage = {.thin = thin};
+    struct stage stage = {.thin = thin, .handles = {PTHREAD_MUTEX_INITIALIZER, NULL}};
     stage.saved = cJSON_CreateObject();
     stage.directories = cJSON_CreateObject();
     const cJSON *step;

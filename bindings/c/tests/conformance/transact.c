@@ -85,6 +85,17 @@ static distkv_error *run_step(struct run *run, const distkv_transaction *tx, con
     if (strcmp(what, "put") == 0) {
         return distkv_transaction_put(tx, slice(call, first), slice(call, second));
     }
+    if (strcmp(what, "put_ttl") == 0) {
+        uint64_t ttl_ms = number(call, cJSON_GetArrayItem(step, 3));
+        return distkv_transaction_put_ttl(tx, slice(call, first), slice(call, second), ttl_ms);
+    }
+    if (strcmp(what, "put_lease") == 0) {
+        uint64_t lease = lease_of(call, cJSON_GetArrayItem(step, 3));
+        return distkv_transaction_put_lease(tx, slice(call, first), slice(call, second), lease);
+    }
+    if (strcmp(what, "fence") == 0) {
+        return distkv_transaction_fence(tx, fence_of(call, first));
+    }
     if (strcmp(what, "delete") == 0) {
         return distkv_transaction_delete(tx, slice(call, first));
     }

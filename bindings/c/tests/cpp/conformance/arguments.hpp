@@ -13,6 +13,7 @@
 
 #include <distkv.hpp>
 
+#include "handles.hpp"
 #include "values.hpp"
 
 // Each is taken out of those that are left, and what nobody takes is not known.
@@ -89,19 +90,26 @@ public:
         options.timeout = timeout();
         return options;
     }
-    distkv::batch changes(const char *name)
+    std::optional<distkv::fence> fence(named_handles &handles)
     {
-        distkv::batch batch;
-        for (const auto &change : argument<std::vector<std::vector<std::string>>>(name)) {
-            if (change.at(0) == "put") {
-                batch.put(change.at(1), change.at(2)).value();
-            } else if (change.at(0) == "delete") {
-                batch.erase(change.at(1)).value();
-            } else {
-                throw failure("there is no such change: " + change.at(0));
-            }
+        std::optional<std::string> name;
+        read("fence", name);
+        return name ? std::optional(handles.get<distkv::lock>(*name).fence()) : std::nullopt;
+    }
+    distkv::put_options putting(named_handles &handles)
+    {
+        distkv::put_options options;
+        std::optional<std::string> lease;
+        read("ttl_ms", options.ttl);
+        read("lease", lease);
+        if (lease) {
+            options.lease = handles.get<distkv::lease>(*lease).id();
         }
-        return batch;
+        options.fence = fence(handles);
+        read("if_revision", options.if_revision);
+        read("if_absent", options.if_absent);
+        options.timeout = timeout();
+        return options;
     }
 
 private:

@@ -18,6 +18,7 @@
 #include <distkv.hpp>
 
 #include "arguments.hpp"
+#include "coordination.hpp"
 #include "transactions.hpp"
 #include "values.hpp"
 
@@ -29,8 +30,8 @@ struct handle {
 
 class call {
 public:
-    call(std::string verb, handle on, json with, bool thin)
-        : verb_(std::move(verb)), on_(std::move(on)), with_(std::move(with)), thin_(thin)
+    call(std::string verb, handle on, json with, bool thin, named_handles &handles)
+        : verb_(std::move(verb)), on_(std::move(on)), with_(std::move(with)), thin_(thin), handles_(handles)
     {}
 
     // Makes it, and waits for it.
@@ -60,6 +61,9 @@ private:
     void make()
     {
         try {
+            if (const auto operation = coordination::find(verb_); operation && on_.client) {
+                return only([this, operation] { return (coordination(*on_.client, handles_, with_).*operation)(); });
+            }
             const verbs &known = on_.client ? client_verbs() : on_.node ? node_verbs() : other_verbs();
             const auto verb = known.find(verb_);
             if (verb == known.end()) {
@@ -126,9 +130,13 @@ private:
     void put()
     {
         const auto key = with_.argument<std::string>("key"), value = with_.argument<std::string>("value");
-        const auto options = with_.writing();
-        either([&] { return on_.client->put(key, value, options); },
-               [&] { return on_.client->put_async(key, value, options); }, same<std::uint64_t>);
+        const auto all = with_.putting(handles_);
+        const bool plain = !all.ttl && !all.lease && !all.fence;
+        const distkv::write_options options{all.timeout, all.if_revision, all.if_absent};
+        const auto &db = *on_.client;
+        either([&] { return plain ? db.put(key, value, options) : db.put_with(key, value, all); },
+               [&] { return plain ? db.put_async(key, value, options) : db.put_with_async(key, value, all); },
+               same<std::uint64_t>);
     }
     void get()
     {
@@ -143,8 +151,11 @@ private:
     void erase()
     {
         const auto key = with_.argument<std::string>("key");
+        const auto fence = with_.fence(handles_);
         const auto options = with_.writing();
-        either([&] { return on_.client->erase(key, options); }, [&] { return on_.client->erase_async(key, options); },
+        const auto &db = *on_.client;
+        either([&] { return fence ? db.erase_with(key, *fence, options) : db.erase(key, options); },
+               [&] { return fence ? db.erase_with_async(key, *fence, options) : db.erase_async(key, options); },
                same<bool>);
     }
     void get_many()
@@ -180,7 +191,7 @@ private:
     }
     void batch()
     {
-        const distkv::batch batch = with_.changes("changes");
+        const distkv::batch batch = read_writes(with_.take("changes"), handles_);
         const auto options = with_.timeout();
         either([&] { return on_.client->batch(batch, options); },
                [&] { return on_.client->batch_async(batch, options); },
@@ -226,15 +237,18 @@ private:
     void transact()
     {
         const json body = with_.take("body");
-        only([client = on_.client, body, limit = with_.timeout()] { return run_transaction(*client, body, limit); });
+        only([this, body, limit = with_.timeout()] { return run_transaction(*on_.client, body, handles_, limit); });
     }
     void commit()
     {
         const distkv::checks checks = read_checks(with_.take("checks"));
-        const distkv::batch writes = with_.changes("writes");
-        const auto options = with_.timeout();
-        either([&] { return on_.client->commit(checks, writes, options); },
-               [&] { return on_.client->commit_async(checks, writes, options); },
+        const distkv::batch writes = read_writes(with_.take("writes"), handles_);
+        const auto fence = with_.fence(handles_);
+        const auto limit = with_.timeout();
+        const auto &db = *on_.client;
+        either([&] { return fence ? db.commit_with(checks, writes, *fence, limit) : db.commit(checks, writes, limit); },
+               [&] { return fence ? db.commit_with_async(checks, writes, *fence, limit)
+                                  : db.commit_async(checks, writes, limit); },
                [](auto changes) {
                    json all = json::array();
                    for (const auto &change : changes.value()) {
@@ -476,6 +490,7 @@ private:
     handle on_;
     arguments with_;
     bool thin_;
+    named_handles &handles_;
     bool begun_ = false;
     std::function<json()> wait_;
     std::function<void()> cancel_;

@@ -157,7 +157,7 @@ private:
             }
             target = handles_[on];
         }
-        return std::make_unique<call>(verb, target, resolve(step.value("with", json::object())), thin_);
+        return std::make_unique<call>(verb, target, resolve(step.value("with", json::object())), thin_, named_);
     }
 
     // Makes a call inside a callback of another one, and waits for that.
@@ -278,6 +278,7 @@ private:
     // By name, where the last one with a name has it, and all in the order in which they came.
     std::map<std::string, handle> handles_;
     std::vector<handle> opened_;
+    named_handles named_;
     std::map<std::string, std::unique_ptr<call>> calls_;
 };
 

@@ -1,8 +1,9 @@
-// The body of `transact` and the checks of `commit`.
+// The body of `transact`, and the checks and writes of `commit`.
 
 #ifndef DISTKV_CONFORMANCE_TRANSACTIONS_HPP
 #define DISTKV_CONFORMANCE_TRANSACTIONS_HPP
 
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -43,6 +44,36 @@ inline distkv::checks read_checks(const json &list)
     return checks;
 }
 
+// Adds a write to a batch or a transaction. False if `step` is not a write.
+template <class Target>
+bool add_write(Target &target, const json &step, named_handles &handles)
+{
+    const auto at = [&](int index) { return required_bytes(step.at(index)); };
+    if (step.at(0) == "put") {
+        target.put(at(1), at(2)).value();
+    } else if (step.at(0) == "put_ttl") {
+        target.put_with(at(1), at(2), std::chrono::milliseconds(step.at(3).get<long>())).value();
+    } else if (step.at(0) == "put_lease") {
+        target.put_with(at(1), at(2), handles.get<distkv::lease>(at(3)).id()).value();
+    } else if (step.at(0) == "delete") {
+        target.erase(at(1)).value();
+    } else {
+        return false;
+    }
+    return true;
+}
+
+inline distkv::batch read_writes(const json &list, named_handles &handles)
+{
+    distkv::batch batch;
+    for (const json &step : list) {
+        if (!add_write(batch, step, handles)) {
+            throw failure("unknown write " + shown(step));
+        }
+    }
+    return batch;
+}
+
 // Runs a `get`, `get_many` or `scan` step.
 inline json run_read(distkv::transaction &tx, const json &step)
 {
@@ -72,7 +103,8 @@ inline json run_read(distkv::transaction &tx, const json &step)
     return all;
 }
 
-inline json run_transaction(const distkv::client &client, const json &body, distkv::time_limit timeout)
+inline json run_transaction(const distkv::client &client, const json &body, named_handles &handles,
+                            distkv::time_limit timeout)
 {
     struct raised {};
     int attempts = 0;
@@ -81,17 +113,15 @@ inline json run_transaction(const distkv::client &client, const json &body, dist
         attempts++;
         reads = json::array();
         for (const json &step : body) {
-            if (step.at(0) == "put") {
-                tx.put(required_bytes(step.at(1)), required_bytes(step.at(2))).value();
-            } else if (step.at(0) == "delete") {
-                tx.erase(required_bytes(step.at(1))).value();
+            if (step.at(0) == "fence") {
+                tx.fence(handles.get<distkv::lock>(required_bytes(step.at(1))).fence()).value();
             } else if (step.at(0) == "interfere") {
                 if (attempts == 1) {
                     client.put(required_bytes(step.at(1)), required_bytes(step.at(2))).value();
                 }
             } else if (step.at(0) == "raise") {
                 throw raised();
-            } else {
+            } else if (!add_write(tx, step, handles)) {
                 reads.push_back(run_read(tx, step));
             }
         }

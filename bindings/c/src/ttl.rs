@@ -1,0 +1,234 @@
+//! Exports to write keys that expire, and to read and change the TTL of a key.
+#![allow(unsafe_code, reason = "exports are `no_mangle`")]
+
+use std::time::Duration;
+
+use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
+use kvcore::api::{Expiry, Op, Result, Ttl};
+
+use crate::bytes::distkv_slice;
+use crate::client::distkv_client;
+use crate::error::distkv_error;
+use crate::future::distkv_future;
+use crate::handles::Out;
+use crate::many::{self, distkv_batch};
+use crate::options::{distkv_options, set};
+use crate::transaction::{self, distkv_transaction};
+use crate::{bytes, guard};
+
+/// Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put
+/// validates it, and rejects it together with a lease. Other calls that write values return
+/// DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_ttl_ms(
+    options: *mut distkv_options,
+    ttl_ms: u64,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.ttl = Some(Duration::from_millis(ttl_ms));
+        Ok(())
+    })
+}
+
+/// Like distkv_batch_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Only
+/// distkv_client_commit accepts such a batch, and it validates the TTL. Since API version 5.
+///
+/// @return As distkv_batch_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_batch_put_ttl(
+    batch: *mut distkv_batch,
+    key: distkv_slice,
+    value: distkv_slice,
+    ttl_ms: u64,
+) -> *mut distkv_error {
+    many::add_put(batch, key, value, Expiry::After(Duration::from_millis(ttl_ms)))
+}
+
+/// Like distkv_transaction_put, for a key that is deleted `ttl_ms` milliseconds after the commit. Since API
+/// version 5.
+///
+/// @return As distkv_transaction_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_transaction_put_ttl(
+    transaction: *const distkv_transaction,
+    key: distkv_slice,
+    value: distkv_slice,
+    ttl_ms: u64,
+) -> *mut distkv_error {
+    put_expiring(transaction, key, value, Expiry::After(Duration::from_millis(ttl_ms)))
+}
+
+pub(crate) fn put_expiring(
+    transaction: *const distkv_transaction,
+    key: distkv_slice,
+    value: distkv_slice,
+    expiry: Expiry,
+) -> *mut distkv_error {
+    transaction::write(transaction, |attempt| {
+        let key = bytes::copy(key, "key", KEY_BYTES)?;
+        attempt.put_with(key, bytes::copy(value, "value", VALUE_BYTES)?, expiry)
+    })
+}
+
+/// Reads the time until a key expires. An absent key is not an error. Since API version 5.
+///
+/// @param key          1 byte to 16 KiB. Borrowed for the call.
+/// @param options      Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param found        Receives whether the key exists, false on failure. May be NULL.
+/// @param remaining_ms Receives the remaining time of the key or of its lease; UINT64_MAX if it does not expire; 0
+///                     if it is absent and on failure. May be NULL.
+/// @param leased       Receives whether the key is attached to a lease, false on failure. May be NULL.
+/// @param revision     Receives the key's revision, 0 if it is absent and on failure. May be NULL.
+/// @return As distkv_client_get; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_ttl(
+    client: *const distkv_client,
+    key: distkv_slice,
+    options: *const distkv_options,
+    found: *mut bool,
+    remaining_ms: *mut u64,
+    leased: *mut bool,
+    revision: *mut u64,
+) -> *mut distkv_error {
+    report(found, remaining_ms, leased, revision, &|| guard::wait(|| ttl(client, key, options)))
+}
+
+/// Asynchronous form of distkv_client_ttl, with the same arguments. Since API version 5.
+///
+/// @return A future, never NULL; distkv_future_get_ttl returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_ttl_async(
+    client: *const distkv_client,
+    key: distkv_slice,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| ttl(client, key, options), Ok)
+}
+
+/// Takes the result of distkv_client_ttl_async. Blocks until the future is complete. The outputs are those of
+/// distkv_client_ttl. Since API version 5.
+///
+/// @return As distkv_client_ttl; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_ttl(
+    future: *const distkv_future,
+    found: *mut bool,
+    remaining_ms: *mut u64,
+    leased: *mut bool,
+    revision: *mut u64,
+) -> *mut distkv_error {
+    report(found, remaining_ms, leased, revision, &|| distkv_future::take(future))
+}
+
+fn ttl(
+    client: *const distkv_client,
+    key: distkv_slice,
+    options: *const distkv_options,
+) -> Result<Op<Option<Ttl>>> {
+    let client = distkv_client::get(client)?;
+    Ok(client.ttl(bytes::copy(key, "key", KEY_BYTES)?, distkv_options::for_call(options)))
+}
+
+fn report(
+    found: *mut bool,
+    remaining_ms: *mut u64,
+    leased: *mut bool,
+    revision: *mut u64,
+    read: &dyn Fn() -> Result<Option<Ttl>>,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let (found, leased) = (Out::optional(found, false), Out::optional(leased, false));
+        let (remaining_ms, revision) = (Out::optional(remaining_ms, 0), Out::optional(revision, 0));
+        if let Some(ttl) = read()? {
+            found.set(true);
+            remaining_ms.set(ttl.remaining.map_or(u64::MAX, to_ms));
+            leased.set(ttl.leased);
+            revision.set(ttl.revision);
+        }
+        Ok(())
+    })
+}
+
+pub(crate) fn to_ms(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Sets or renews the TTL of a key. Its value and revision stay, and watches get no event. An absent key is not an
+/// error. Since API version 5.
+///
+/// @param key     1 byte to 16 KiB. Borrowed for the call.
+/// @param ttl_ms  Milliseconds from now, from 1 to 100 years.
+/// @param options Call options (timeout, if_revision), NULL for the client's defaults. Read during the call only.
+/// @param existed Receives whether the key exists, false on failure. May be NULL.
+/// @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_set_ttl(
+    client: *const distkv_client,
+    key: distkv_slice,
+    ttl_ms: u64,
+    options: *const distkv_options,
+    existed: *mut bool,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::optional(existed, false);
+        out.set(guard::wait(|| set_ttl(client, key, Some(ttl_ms), options))?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_set_ttl, with the same arguments. Since API version 5.
+///
+/// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_set_ttl_async(
+    client: *const distkv_client,
+    key: distkv_slice,
+    ttl_ms: u64,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| set_ttl(client, key, Some(ttl_ms), options), Ok)
+}
+
+/// Removes the TTL of a key, so that it does not expire. The arguments are those of distkv_client_set_ttl. Since
+/// API version 5.
+///
+/// @return As distkv_client_set_ttl.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_clear_ttl(
+    client: *const distkv_client,
+    key: distkv_slice,
+    options: *const distkv_options,
+    existed: *mut bool,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::optional(existed, false);
+        out.set(guard::wait(|| set_ttl(client, key, None, options))?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_clear_ttl, with the same arguments. Since API version 5.
+///
+/// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_clear_ttl_async(
+    client: *const distkv_client,
+    key: distkv_slice,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| set_ttl(client, key, None, options), Ok)
+}
+
+fn set_ttl(
+    client: *const distkv_client,
+    key: distkv_slice,
+    ttl_ms: Option<u64>,
+    options: *const distkv_options,
+) -> Result<Op<bool>> {
+    let client = distkv_client::get(client)?;
+    let key = bytes::copy(key, "key", KEY_BYTES)?;
+    let options = distkv_options::for_plain_write(options)?;
+    Ok(client.set_ttl(key, ttl_ms.map(Duration::from_millis), options))
+}

@@ -1,0 +1,210 @@
+// The operations for TTLs, leases, locks, elections and watches.
+
+#ifndef DISTKV_CONFORMANCE_COORDINATION_HPP
+#define DISTKV_CONFORMANCE_COORDINATION_HPP
+
+#include <chrono>
+#include <cstddef>
+#include <map>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include <distkv.hpp>
+
+#include "arguments.hpp"
+#include "handles.hpp"
+#include "values.hpp"
+
+// One blocking call of such an operation.
+class coordination {
+public:
+    using operation = json (coordination::*)();
+
+    coordination(const distkv::client &client, named_handles &handles, arguments with)
+        : client_(client), handles_(handles), with_(std::move(with))
+    {}
+
+    // Null if there is no such operation here.
+    static operation find(const std::string &name)
+    {
+        static const std::map<std::string, operation> all = {
+            {"ttl", &coordination::ttl},
+            {"set_ttl", &coordination::set_ttl},
+            {"lease", &coordination::lease},
+            {"revoke", &coordination::revoke},
+            {"lock", &coordination::lock},
+            {"try_lock", &coordination::try_lock},
+            {"campaign", &coordination::campaign},
+            {"leader", &coordination::leader},
+            {"release", &coordination::release},
+            {"is_lost", &coordination::is_lost},
+            {"wait_lost", &coordination::wait_lost},
+            {"watch", &coordination::watch},
+            {"observe", &coordination::observe},
+            {"events", &coordination::events},
+            {"unwatch", &coordination::unwatch},
+        };
+        const auto found = all.find(name);
+        return found != all.end() ? found->second : nullptr;
+    }
+
+private:
+    static constexpr std::chrono::seconds wait_limit{10};
+
+    std::string text(const char *name) { return with_.argument<std::string>(name); }
+    std::chrono::milliseconds ttl_ms() { return with_.argument<std::chrono::milliseconds>("ttl_ms"); }
+
+    // Reads the last argument, and fails if others are left.
+    std::string handle()
+    {
+        std::string name = text("handle");
+        with_.all_read();
+        return name;
+    }
+
+    json ttl()
+    {
+        const auto key = text("key");
+        const auto found = client_.ttl(key, with_.timeout()).value();
+        if (!found) {
+            return nullptr;
+        }
+        const json seconds = found->remaining ? json((found->remaining->count() + 99999) / 100000 * 100) : json();
+        return {{"expires", found->remaining.has_value()}, {"leased", found->leased}, {"seconds", seconds}};
+    }
+    json set_ttl()
+    {
+        const auto key = text("key");
+        const json ms = with_.take("ttl_ms");
+        const auto time = ms.is_null() ? std::nullopt : std::optional(std::chrono::milliseconds(ms.get<long>()));
+        return client_.set_ttl(key, time, with_.writing()).value();
+    }
+
+    json lease()
+    {
+        const auto time = ttl_ms();
+        const auto name = handle();
+        handles_.keep(name, client_.lease(time).value());
+        return nullptr;
+    }
+    json revoke()
+    {
+        handles_.get<distkv::lease>(handle()).revoke().value();
+        return nullptr;
+    }
+
+    json acquired(const std::string &name, distkv::lock held)
+    {
+        json token = held.token();
+        handles_.keep(name, std::move(held));
+        return token;
+    }
+    json lock()
+    {
+        const auto name = text("name");
+        const auto time = ttl_ms();
+        distkv::time_limit wait;
+        with_.read("wait_ms", wait);
+        const auto kept_as = handle();
+        return acquired(kept_as, client_.lock(name, time, wait).value());
+    }
+    json try_lock()
+    {
+        const auto name = text("name");
+        const auto time = ttl_ms();
+        const auto kept_as = handle();
+        auto held = client_.try_lock(name, time).value();
+        return held ? acquired(kept_as, std::move(*held)) : json();
+    }
+    json campaign()
+    {
+        const auto name = text("name"), value = text("value");
+        const auto time = ttl_ms();
+        distkv::time_limit wait;
+        with_.read("wait_ms", wait);
+        const auto kept_as = handle();
+        return acquired(kept_as, client_.campaign(name, value, time, wait).value());
+    }
+    json leader()
+    {
+        const auto name = text("name");
+        const auto value = client_.leader(name, with_.timeout()).value();
+        return value ? json(std::string(*value)) : json();
+    }
+    json release() { return handles_.get<distkv::lock>(handle()).release().value(); }
+
+    template <class Use>
+    bool on_lease_or_lock(Use use)
+    {
+        const auto name = handle();
+        const auto *leased = handles_.find<distkv::lease>(name);
+        return leased != nullptr ? use(*leased) : use(handles_.get<distkv::lock>(name));
+    }
+    json is_lost()
+    {
+        return on_lease_or_lock([](const auto &held) { return held.is_lost(); });
+    }
+    json wait_lost()
+    {
+        if (!on_lease_or_lock([](const auto &held) { return held.wait_lost(wait_limit).value(); })) {
+            throw failure("it was not lost in time");
+        }
+        return nullptr;
+    }
+
+    json watch()
+    {
+        distkv::watch_options options;
+        std::optional<std::string> earlier;
+        with_.read("key", options.key);
+        with_.read("prefix", options.prefix);
+        with_.read("initial", options.initial);
+        with_.read("mark_synced", options.mark_synced);
+        with_.read("cursor", options.cursor);
+        with_.read("cursor_of", earlier);
+        if (earlier) {
+            options.cursor = handles_.get<watcher>(*earlier).cursor;
+        }
+        const auto name = handle();
+        handles_.keep(name, watcher{client_.watch(options).value(), {}});
+        return nullptr;
+    }
+    json observe()
+    {
+        const auto election = text("name"), name = handle();
+        handles_.keep(name, watcher{client_.observe(election).value(), {}});
+        return nullptr;
+    }
+    json events()
+    {
+        const auto count = with_.argument<std::size_t>("count");
+        auto &source = handles_.get<watcher>(handle());
+        std::multimap<std::string, json> by_key;
+        while (by_key.size() < count) {
+            const auto event = source.events.next(wait_limit).value();
+            if (!event) {
+                throw failure("only " + std::to_string(by_key.size()) + " events arrived in time");
+            }
+            const auto value = event->value();
+            by_key.emplace(event->key(), value ? json(std::string(*value)) : json());
+            source.cursor = event->cursor();
+        }
+        json all = json::array();
+        for (const auto &[key, value] : by_key) {
+            all.push_back(json::array({key, value}));
+        }
+        return all;
+    }
+    json unwatch()
+    {
+        handles_.get<watcher>(handle()).events.close().value();
+        return nullptr;
+    }
+
+    const distkv::client &client_;
+    named_handles &handles_;
+    arguments with_;
+};
+
+#endif
