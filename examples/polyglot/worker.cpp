@@ -1,68 +1,80 @@
-// A worker of a job queue, and at the same time a member of the cluster that holds the queue.
+// A job queue worker that is also a member of the cluster that stores the queue.
 //
 //     worker DIRECTORY [MEMBER...]
 //
-// Each job is a key, whose value says how far it is: `open`, `taken by C++`, `done by C++`. A worker changes that only if
-// nobody has since it looked, so no job has two takers. A job that stays taken for longer than a lease is free again: its
-// worker is gone, or so slow that its `done` will come too late to count.
-//
-// The same program, with the same names, stands beside this one in Python, Kotlin and Swift.
+// The worker watches for jobs, locks one, and writes its result fenced by the lock. README.md describes the protocol. The
+// Python, Kotlin and Swift workers are the same program.
 
 #include <chrono>
 #include <iostream>
-#include <map>
 #include <string>
+#include <string_view>
 #include <thread>
 
 #include <distkv.hpp>
 
 using namespace std::chrono_literals;
-using std::chrono::steady_clock;
 
 static const std::string name = "C++";
-static constexpr auto lease = 3s; // a job takes much less
+static constexpr auto lock_ttl = 3s; // until the job of a crashed worker is free again
 
-// Writes how far a job is, if it is still as it was at this revision. The new one, or nothing if it is not.
-static std::optional<std::uint64_t> change(const distkv::client &db, std::string_view key, std::uint64_t revision,
-                                           const std::string &state)
+static bool starts_with(std::string_view text, std::string_view prefix)
 {
-    distkv::write_options unchanged;
-    unchanged.if_revision = revision;
-    auto changed = db.put(key, state + " by " + name, unchanged);
-    if (changed.error().code() == distkv::errc::conflict) {
-        return std::nullopt;
-    }
-    return changed.value();
+    return text.substr(0, prefix.size()) == prefix;
 }
 
-// Does jobs until all are done. How many this worker did.
+// Whether the job exists and is not done.
+static bool pending(const distkv::client &db, std::string_view job)
+{
+    auto state = db.get(job).value();
+    return state && !starts_with(*state, "done");
+}
+
+// Does a job unless it is done or locked. Returns whether this worker completed it.
+static bool attempt(const distkv::client &db, std::string_view job)
+{
+    if (!pending(db, job)) {
+        return false;
+    }
+    auto lock = db.try_lock(job, lock_ttl).value(); // released by its destructor
+    if (!lock || !pending(db, job)) {               // another worker may have completed it just before
+        return false;
+    }
+    distkv::put_options fenced;
+    fenced.fence = lock->fence();
+    try {
+        db.put_with(job, "taken by " + name, fenced).value();
+        std::this_thread::sleep_for(200ms); // the job itself
+        db.put_with(job, "done by " + name, fenced).value();
+    } catch (const distkv::error &error) {
+        if (error.code() == distkv::errc::conflict) {
+            return false; // the lock was lost
+        }
+        throw;
+    }
+    return true;
+}
+
+// Does jobs until the key `stop` exists. Returns how many this worker did.
 static int work(const distkv::client &db)
 {
+    constexpr std::string_view locks = "_locks/";
     int mine = 0;
-    std::map<std::pair<std::string, std::uint64_t>, steady_clock::time_point> seen; // since when a job is as it is
-    distkv::scan_options jobs;
-    jobs.prefix = "job/";
-    jobs.keys_only = true;
-    bool unfinished = true;
-    while (unfinished) {
-        unfinished = false;
-        for (const auto &[key, no_value] : db.scan(jobs).value()) {
-            auto job = db.get(key).value();
-            if (!job || job->substr(0, 4) == "done") {
-                continue;
-            }
-            unfinished = true;
-            auto since = seen.try_emplace({std::string(key), job->revision}, steady_clock::now()).first->second;
-            if (*job == "open" || steady_clock::now() - since > lease) {
-                if (auto taken = change(db, key, job->revision, "taken")) {
-                    std::this_thread::sleep_for(200ms); // Here the job would be done.
-                    if (change(db, key, *taken, "done")) {
-                        mine++;
-                    }
-                }
-            }
+    distkv::watch_options everything;
+    everything.prefix = "";
+    everything.initial = true;
+    for (const auto &event : db.watch(everything).value()) {
+        auto job = event.key();
+        if (job == "stop") {
+            break;
         }
-        std::this_thread::sleep_for(50ms);
+        // A job may be available when it changes, and when its lock is released or expires.
+        if (starts_with(job, locks)) {
+            job.remove_prefix(locks.size());
+        }
+        if (starts_with(job, "job/") && attempt(db, job)) {
+            mine++;
+        }
     }
     return mine;
 }
@@ -80,11 +92,9 @@ try {
     auto db = node.client().value();
     std::cout << "ready node=" << node.id().value() << " listen=" << node.address().value()
               << " cluster=" << node.cluster().value() << std::endl;
-    while (!db.get("start").value()) { // put when all jobs are there
-        std::this_thread::sleep_for(50ms);
-    }
-    std::cout << name << " did " << work(db) << " jobs" << std::endl;
-    // The others need this member for as long as they work; Enter, or the end of the input, ends it.
+    const int done = work(db);
+    std::cout << name << " did " << done << " jobs" << std::endl;
+    // The other workers need this member until they finish. Enter, or the end of the input, stops it.
     std::cin.get();
 } catch (const distkv::error &error) {
     std::cerr << name << ": " << error.what() << '\n';
