@@ -8,6 +8,8 @@ use kvcore::api::{self, Client, Node};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::error::CallError;
+use crate::expiry::Write;
+use crate::lock::Fence;
 use crate::many::{Change, Changed, Read};
 use crate::number;
 use crate::options::{CallOptions, ClientOptions, Consistency, ScanOptions, store_config};
@@ -158,13 +160,15 @@ impl ClientHandle {
     pub async fn commit(
         &self,
         checks: Vec<Check>,
-        writes: Vec<Change>,
+        writes: Vec<Write>,
+        fence: Option<Fence>,
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<Vec<Changed>, CallError> {
         let checks = checks.into_iter().map(TryInto::try_into).collect::<api::Result<_>>()?;
-        let writes = writes.into_iter().map(Into::into).collect();
-        let commit = || Ok(self.client.commit(checks, writes, options.options()?));
+        let writes = writes.into_iter().map(TryInto::try_into).collect::<api::Result<_>>()?;
+        let fence = fence.map(TryInto::try_into).transpose()?;
+        let commit = || Ok(self.client.commit_with(checks, writes, fence, options.options()?));
         let results = call_unless_cancelled(cancel, commit).await?;
         Ok(results.into_iter().map(|changed| Changed::from(Ok(changed))).collect())
     }

@@ -17,6 +17,9 @@ mod call;
 mod client;
 mod direct;
 mod error;
+mod expiry;
+mod lease;
+mod lock;
 mod logs;
 mod many;
 mod node;
@@ -29,6 +32,7 @@ mod scan;
 mod status;
 mod transaction;
 mod update;
+mod watch;
 
 uniffi::setup_scaffolding!("distkv");
 

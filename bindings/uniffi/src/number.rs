@@ -37,6 +37,19 @@ pub(crate) fn time(name: &str, milliseconds: i64) -> Result<Duration> {
     given(name, milliseconds).map(Duration::from_millis)
 }
 
+/// An optional span of time in milliseconds.
+///
+/// # Errors
+/// As [`time`].
+pub(crate) fn time_if_any(name: &str, milliseconds: Option<i64>) -> Result<Option<Duration>> {
+    milliseconds.map(|milliseconds| time(name, milliseconds)).transpose()
+}
+
+/// A span of time in whole milliseconds, rounded up.
+pub(crate) fn milliseconds(time: Duration) -> i64 {
+    shown(time.as_nanos().div_ceil(1_000_000))
+}
+
 /// A part of a whole, in the thousandths that the core counts.
 ///
 /// # Errors

@@ -6,6 +6,8 @@ use kvcore::api::{self, Bytes, Transaction};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::error::CallError;
+use crate::expiry::Expiry;
+use crate::lock::Fence;
 use crate::number;
 use crate::options::ScanOptions;
 
@@ -66,6 +68,13 @@ impl TransactionHandle {
     pub(crate) fn new(attempt: Transaction) -> Arc<TransactionHandle> {
         Arc::new(TransactionHandle(attempt))
     }
+
+    /// Converts an argument of a write. If that fails, the other writes must not commit either.
+    fn converted<T>(&self, argument: impl TryInto<T, Error = api::Error>) -> api::Result<T> {
+        argument
+            .try_into()
+            .inspect_err(|error| self.0.fail(api::Error::new(error.kind(), error.to_string())))
+    }
 }
 
 #[uniffi::export]
@@ -106,6 +115,16 @@ impl TransactionHandle {
     /// Buffers a put.
     pub fn put(&self, key: Vec<u8>, value: Vec<u8>) -> Result<(), CallError> {
         Ok(guard(|| self.0.put(key.into(), value.into()))?)
+    }
+
+    /// Buffers a put of a key that expires.
+    pub fn put_with(&self, key: Vec<u8>, value: Vec<u8>, expiry: Expiry) -> Result<(), CallError> {
+        Ok(guard(|| self.0.put_with(key.into(), value.into(), self.converted(expiry)?))?)
+    }
+
+    /// Makes the commit depend on a lock.
+    pub fn fence(&self, fence: Fence) -> Result<(), CallError> {
+        Ok(guard(|| self.0.fence(self.converted(fence)?))?)
     }
 
     /// Buffers a delete.

@@ -38,18 +38,53 @@ public struct Check: Sendable {
     }
 }
 
+/// A write of `Client.commit`. Unlike a `Change`, it may set an expiry.
+public struct Write: Sendable {
+    let native: DistkvFFI.Write
+
+    /// The key gets that value, and expires after `ttl` or when `lease` ends.
+    public static func put(
+        _ key: some DataConvertible, _ value: some DataConvertible, ttl: Duration? = nil,
+        lease: (any LeaseRef)? = nil
+    ) -> Write {
+        Write(native: .init(change: .put(key: key.data, value: value.data), expiry: Expiry(ttl: ttl, lease: lease)))
+    }
+
+    /// The key is removed.
+    public static func delete(_ key: some DataConvertible) -> Write {
+        Write(.delete(key))
+    }
+}
+
+extension Write {
+    /// The same change, without an expiry.
+    public init(_ change: Change) {
+        native = .init(change: change.native, expiry: Expiry(ttl: nil, lease: nil))
+    }
+}
+
 extension Client {
     /// Applies all `writes` atomically, across partitions, if all `checks` hold. Returns one result per write.
     ///
     /// If a check fails, nothing is written, and the call throws a `conflict` whose `failedCheck` is the check's index.
     @discardableResult
     public func commit(checks: [Check], writes: [Change], timeout: Duration? = nil) async throws -> [Changed] {
-        let writes = writes.map(\.native)
-        try carry(checks.reduce(0) { $0 + $1.bytes } + writes.reduce(0) { $0 + $1.bytes })
+        try await commit(checks: checks, writes: writes.map(Write.init), fence: nil, timeout: timeout)
+    }
+
+    /// The same with writes that may expire. With a `fence`, it throws a `conflict` if that lock is lost.
+    @discardableResult
+    @_disfavoredOverload
+    public func commit(
+        checks: [Check], writes: [Write], fence: (any FenceRef)? = nil, timeout: Duration? = nil
+    ) async throws -> [Changed] {
+        let (writes, fence) = (writes.map(\.native), fence?.fence.native)
+        let written = writes.reduce(0) { $0 + $1.change.bytes }
+        try carry(checks.reduce(written + (fence?.key.count ?? 0)) { $0 + $1.bytes })
         let checks = checks.map(\.native)
         let options = CallOptions(changing: timeout)
         let results = try await call {
-            try await self.handle.commit(checks: checks, writes: writes, options: options, cancel: $0)
+            try await self.handle.commit(checks: checks, writes: writes, fence: fence, options: options, cancel: $0)
         }
         return try results.map { result in
             switch result {

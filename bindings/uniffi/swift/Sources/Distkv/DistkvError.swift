@@ -7,7 +7,7 @@ public struct DistkvError: Error, Sendable {
     public enum Kind: Int, Sendable, CaseIterable {
         /// The caller asked for something that makes no sense; the message names it.
         case invalidArgument = 1
-        /// An object of administration does not exist. A missing key is no error.
+        /// An object of administration, a lease or the history that a watch needs does not exist. A missing key is no error.
         case notFound
         /// A condition did not hold, and nothing was changed; `revision` is the one in force.
         case conflict

@@ -45,6 +45,24 @@ public struct Transaction: Sendable {
         try callNow { try handle.put(key: key, value: value) }
     }
 
+    /// Buffers a put of a key that expires after `ttl`, or when `lease` ends.
+    @_disfavoredOverload
+    public func put(
+        _ key: some DataConvertible, _ value: some DataConvertible, ttl: Duration? = nil,
+        lease: (any LeaseRef)? = nil
+    ) throws {
+        let (key, value) = (key.data, value.data)
+        try checkWrite(bytes: key.count + value.count)
+        try callNow { try handle.putWith(key: key, value: value, expiry: Expiry(ttl: ttl, lease: lease)) }
+    }
+
+    /// Makes the commit depend on a lock. If that is lost, `Client.transact` throws a `conflict` with no retry.
+    public func fence(_ fence: some FenceRef) throws {
+        let fence = fence.fence.native
+        try checkWrite(bytes: fence.key.count)
+        try callNow { try handle.fence(fence: fence) }
+    }
+
     /// Buffers a delete until the commit.
     public func delete(_ key: some DataConvertible) throws {
         let key = key.data

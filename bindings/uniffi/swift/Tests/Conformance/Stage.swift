@@ -9,6 +9,7 @@ struct Stage {
     private var calls: [String: Task<Outcome, any Error>] = [:]
     /// Everything that is to be closed, also what lost its name.
     private var opened: (nodes: [Node], clients: [Client]) = ([], [])
+    private let handles = Handles()
     private var saved = Saved()
 
     private init(_ mode: Mode) {
@@ -56,6 +57,7 @@ struct Stage {
 
     /// Closes everything, clients first.
     private func end() async throws {
+        await handles.close()
         for client in opened.clients { try await client.close() }
         for node in opened.nodes.reversed() { try await node.close() }
         try saved.clear()
@@ -118,7 +120,7 @@ struct Stage {
             }
         default:
             if let node = nodes[step.on] { return try node.call(step.call, mode) }
-            if let client = clients[step.on] { return try client.call(step.call, &with) }
+            if let client = clients[step.on] { return try client.call(step.call, &with, handles) }
         }
         throw Problem("there is no `\(step.on)` that can do that")
     }

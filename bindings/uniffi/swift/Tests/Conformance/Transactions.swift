@@ -5,7 +5,7 @@ private struct Raised: Error {}
 
 extension Client {
     /// The call that runs the `body` of a script in a transaction.
-    func transaction(_ with: inout Arguments) throws -> Call {
+    func transaction(_ with: inout Arguments, _ handles: Handles) throws -> Call {
         let body = try with.need(
             "body", with.list("body", "steps") { if case .list(let step) = $0 { step } else { nil } })
         let timeout = try with.time("timeout_ms")
@@ -18,7 +18,8 @@ extension Client {
                     attempts += 1
                     reads = []
                     for step in body {
-                        if let read = try await self.run(step, in: tx, interfere: attempts == 1) { reads.append(read) }
+                        let read = try await self.run(step, in: tx, handles, interfere: attempts == 1)
+                        if let read { reads.append(read) }
                     }
                 }
             } catch is Raised {
@@ -29,7 +30,7 @@ extension Client {
     }
 
     /// Runs one step, and returns what it read, if it is a read.
-    private func run(_ step: [Value], in tx: Transaction, interfere: Bool) async throws -> Value? {
+    private func run(_ step: [Value], in tx: Transaction, _ handles: Handles, interfere: Bool) async throws -> Value? {
         switch (step.first, step.dropFirst().first) {
         case (.text("get")?, let key?):
             return Value(of: try await tx.get(bytes(key)) as Any)
@@ -45,6 +46,11 @@ extension Client {
             return .list(pairs.map { keysOnly ? .bytes($0.key) : .list([.bytes($0.key), .bytes($0.value)]) })
         case (.text("put")?, let key?) where step.count == 3:
             try tx.put(bytes(key), bytes(step[2]))
+        case (.text("put_ttl")?, _), (.text("put_lease")?, _):
+            let put = try handles.expiringPut(step)
+            try tx.put(put.key, put.value, ttl: put.ttl, lease: put.lease)
+        case (.text("fence")?, .text(let name)?):
+            try tx.fence(handles.find(name, Lock.self))
         case (.text("delete")?, let key?):
             try tx.delete(bytes(key))
         case (.text("interfere")?, let key?) where step.count == 3:

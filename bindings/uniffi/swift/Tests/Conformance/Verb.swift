@@ -36,7 +36,8 @@ private let preferences: [String: Prefer] = ["leader": .leader, "nearest": .near
 
 extension Client {
     /// The call of a script with these arguments.
-    func call(_ verb: String, _ with: inout Arguments) throws -> Call {
+    func call(_ verb: String, _ with: inout Arguments, _ handles: Handles) throws -> Call {
+        if let call = try coordinate(verb, &with, handles) { return call }
         switch verb {
         case "put":
             let key = try with.need("key", with.bytes("key"))
@@ -76,11 +77,15 @@ extension Client {
             return { .changes(try await self.batch(changes, timeout: timeout)) }
         case "commit":
             let checks = try with.need("checks", with.list("checks", "checks", \.check))
-            let writes = try with.need("writes", with.list("writes", "changes", \.change))
-            let timeout = try with.time("timeout_ms")
-            return { .changes(try await self.commit(checks: checks, writes: writes, timeout: timeout)) }
+            let given = try with.need("writes", with.list("writes", "writes") { $0 })
+            let (changes, writes) = (given.compactMap(\.change), try given.map(handles.write))
+            let (fence, timeout) = (try handles.take("fence", from: &with, Lock.self), try with.time("timeout_ms"))
+            if fence == nil && changes.count == writes.count {
+                return { .changes(try await self.commit(checks: checks, writes: changes, timeout: timeout)) }
+            }
+            return { .changes(try await self.commit(checks: checks, writes: writes, fence: fence, timeout: timeout)) }
         case "transact":
-            return try transaction(&with)
+            return try transaction(&with, handles)
         case "increment":
             let key = try with.need("key", with.bytes("key"))
             if with.isEmpty { return { .result(try await self.increment(key)) } }
@@ -299,7 +304,7 @@ extension Value {
         }
     }
 
-    fileprivate var change: Change? {
+    var change: Change? {
         guard case .list(let change) = self else { return nil }
         switch (change.first, change.dropFirst().map(\.data)) {
         case (.text("put")?, let rest):

@@ -1,15 +1,29 @@
 package io.distkv
 
+import io.distkv.ffi.Write
+import kotlin.time.Duration
 import io.distkv.ffi.Change as NativeChange
 import io.distkv.ffi.Changed as NativeChanged
 
 /** One change of a batch. Text goes in as UTF-8. */
 public sealed interface Change {
-    /** The key gets that value. */
-    public class Put(public val key: ByteArray, public val value: ByteArray) : Change {
+    /** The key gets that value. Only [Client.commit] accepts a [ttl] or a [lease]. */
+    public class Put(
+        public val key: ByteArray,
+        public val value: ByteArray,
+        public val ttl: Duration? = null,
+        public val lease: LeaseRef? = null,
+    ) : Change {
+        public constructor(key: ByteArray, value: ByteArray) : this(key, value, null, null)
         public constructor(key: String, value: String) : this(key.utf8(), value.utf8())
         public constructor(key: String, value: ByteArray) : this(key.utf8(), value)
         public constructor(key: ByteArray, value: String) : this(key, value.utf8())
+        public constructor(key: String, value: String, ttl: Duration? = null, lease: LeaseRef? = null) :
+            this(key.utf8(), value.utf8(), ttl, lease)
+        public constructor(key: String, value: ByteArray, ttl: Duration? = null, lease: LeaseRef? = null) :
+            this(key.utf8(), value, ttl, lease)
+        public constructor(key: ByteArray, value: String, ttl: Duration? = null, lease: LeaseRef? = null) :
+            this(key, value.utf8(), ttl, lease)
     }
 
     /** The key is removed. */
@@ -27,9 +41,18 @@ public sealed interface Changed {
     public data class Deleted(val existed: Boolean) : Changed
 }
 
-internal fun Change.toNative(): NativeChange = when (this) {
-    is Change.Put -> NativeChange.Put(key, value)
-    is Change.Delete -> NativeChange.Delete(key)
+/** Converts a change for a batch, which cannot set an expiry. */
+internal fun Change.toNative(): NativeChange {
+    if (this is Change.Put && (ttl != null || lease != null)) {
+        throw DistkvException.InvalidArgument("a batch cannot set a ttl or a lease: use commit or put")
+    }
+    return toWrite().change
+}
+
+/** Converts a change for a commit. */
+internal fun Change.toWrite(): Write = when (this) {
+    is Change.Put -> Write(NativeChange.Put(key, value), expiry(ttl, lease))
+    is Change.Delete -> Write(NativeChange.Delete(key), expiry(null, null))
 }
 
 /** Throws what the change failed with. */

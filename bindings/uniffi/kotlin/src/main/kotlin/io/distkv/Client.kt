@@ -25,11 +25,11 @@ import kotlin.time.Duration.Companion.seconds
  */
 @OptIn(ExperimentalTypeInference::class) // for declaring what is chosen by the result of a lambda; to call it takes nothing
 public class Client internal constructor(
-    internal val handle: ClientHandle,
+    override val handle: ClientHandle,
     public val timeout: Duration = TIMEOUT,
     /** The node that it was made from: it is to be closed with the JVM, and so must not be collected before. */
     @Suppress("unused") private val node: Node? = null,
-) : AutoCloseable {
+) : Coordination(), AutoCloseable {
     private val direct = Direct(handle)
 
     /** The value of a key; `null` if it is absent. */
@@ -301,8 +301,7 @@ public class Client internal constructor(
      * If a check fails, nothing is written, and [DistkvException.Conflict.failedCheck] is its index.
      */
     public suspend fun commit(checks: Iterable<Check>, writes: Iterable<Change>, timeout: Duration? = null): List<Changed> =
-        unlessCancelled { handle.commit(checks.map(Check::native), writes.map(Change::toNative), changing(timeout)) }
-            .map { it.orThrow() }
+        commit(checks, writes, timeout, fence = null)
 
     /**
      * Atomically adds to the decimal integer stored in a key, and returns the new value. An absent key counts as 0.

@@ -24,7 +24,7 @@ public sealed class DistkvException(
     /** The caller asked for something that makes no sense; the message names it. */
     public class InvalidArgument(detail: String) : DistkvException(detail, 1)
 
-    /** An object of administration does not exist. A missing key is no error. */
+    /** An object of administration, a lease or the history that a watch needs does not exist. A missing key is no error. */
     public class NotFound(detail: String) : DistkvException(detail, 2)
 
     /**

@@ -4,6 +4,7 @@ import io.distkv.ffi.ScanOptions
 import io.distkv.ffi.TransactionHandle
 import kotlinx.coroutines.currentCoroutineContext
 import kotlinx.coroutines.ensureActive
+import kotlin.time.Duration
 
 /**
  * One attempt of [Client.transact]. It buffers writes until the commit, and its reads see them.
@@ -66,6 +67,25 @@ public class Transaction internal constructor(private val handle: TransactionHan
 
     /** The same for text. */
     public fun put(key: ByteArray, value: String): Unit = put(key, written(value))
+
+    /** Buffers a put of a key that expires after [ttl], or when [lease] ends. */
+    public fun put(key: ByteArray, value: ByteArray, ttl: Duration? = null, lease: LeaseRef? = null): Unit =
+        native { handle.putWith(key, value, expiry(ttl, lease)) }
+
+    /** The same for text. */
+    public fun put(key: String, value: String, ttl: Duration? = null, lease: LeaseRef? = null): Unit =
+        put(written(key), written(value), ttl, lease)
+
+    /** The same for text. */
+    public fun put(key: String, value: ByteArray, ttl: Duration? = null, lease: LeaseRef? = null): Unit =
+        put(written(key), value, ttl, lease)
+
+    /** The same for text. */
+    public fun put(key: ByteArray, value: String, ttl: Duration? = null, lease: LeaseRef? = null): Unit =
+        put(key, written(value), ttl, lease)
+
+    /** Makes the commit depend on a lock. If that is lost, [Client.transact] throws [DistkvException.Conflict] with no retry. */
+    public fun fence(fence: FenceRef): Unit = native { handle.fence(fence.toNative()) }
 
     /** Buffers a delete until the commit. */
     public fun delete(key: ByteArray): Unit = native { handle.delete(key) }

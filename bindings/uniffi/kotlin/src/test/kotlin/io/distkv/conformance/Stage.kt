@@ -25,6 +25,7 @@ import kotlin.time.TimeSource
 class Stage private constructor(private val mode: Mode) {
     private val scope = CoroutineScope(SupervisorJob() + Dispatchers.Default)
     private val handles = mutableMapOf<String, AutoCloseable>()
+    private val coordination = Handles()
     private val calls = mutableMapOf<String, Deferred<Any?>>()
 
     /** Everything that is to be closed, also what lost its name. */
@@ -59,6 +60,7 @@ class Stage private constructor(private val mode: Mode) {
 
     private fun end() {
         scope.cancel()
+        coordination.close()
         val (nodes, clients) = opened.partition { it is Node }
         (clients + nodes.reversed()).forEach { it.close() }
         directories.values.forEach { it.deleteRecursively() }
@@ -103,6 +105,7 @@ class Stage private constructor(private val mode: Mode) {
             else -> {
                 val handle = handles[step.on] ?: throw unknown(step.on)
                 if (handle is Node && step.call == "client") return scope.async { clientOf(handle) }
+                if (handle is Client) return scope.async { coordination.call(handle, step.call, arguments) }
                 scope.async { begin(handle, step.call, arguments) }
             }
         }

@@ -2,6 +2,8 @@ package io.distkv.conformance
 
 import io.distkv.Check
 import io.distkv.Client
+import io.distkv.Lease
+import io.distkv.Lock
 import io.distkv.Transaction
 import kotlin.time.Duration.Companion.milliseconds
 
@@ -26,6 +28,9 @@ suspend fun transact(client: Client, arguments: Map<String, Any?>): Transacted {
                     "get_many" -> reads.add(tx.getMany((step[1] as List<*>).map(::bytes)))
                     "scan" -> reads.add(scan(tx, step[1] as Map<*, *>))
                     "put" -> tx.put(bytes(step[1]), bytes(step[2]))
+                    "put_ttl" -> tx.put(bytes(step[1]), bytes(step[2]), ttl = (step[3] as Long).milliseconds)
+                    "put_lease" -> tx.put(bytes(step[1]), bytes(step[2]), lease = step[3] as Lease)
+                    "fence" -> tx.fence(step[1] as Lock)
                     "delete" -> tx.delete(bytes(step[1]))
                     "interfere" -> if (attempts == 1) client.put(bytes(step[1]), bytes(step[2]))
                     "raise" -> throw Raised()
@@ -48,7 +53,8 @@ private suspend fun scan(tx: Transaction, options: Map<*, *>): List<Any> {
         .map { (key, value) -> if (keysOnly) key else listOf(key, value) }
 }
 
-private fun Map<*, *>.allowOnly(vararg names: String) {
+/** Fails for any other argument. */
+fun Map<*, *>.allowOnly(vararg names: String) {
     keys.find { it !in names }?.let { throw Problem("there is no argument `$it`") }
 }
 

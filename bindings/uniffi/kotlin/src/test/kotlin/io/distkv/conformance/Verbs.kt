@@ -6,6 +6,7 @@ import io.distkv.Check
 import io.distkv.Client
 import io.distkv.Consistency
 import io.distkv.Item
+import io.distkv.Lease
 import io.distkv.Newcomer
 import io.distkv.Prefer
 import kotlinx.coroutines.flow.Flow
@@ -36,10 +37,17 @@ suspend fun begin(handle: Any, verb: String, arguments: Map<String, Any?>): Any?
     if (handle is Client && verb == "transact") return transact(handle, arguments)
     val name = VERBS[verb] ?: camel(verb)
     handle::class.memberProperties.find { it.name == name }?.let { return it.getter.call(handle) }
-    // Of several, the one that takes only bytes: text becomes that here.
+    // Of several, the one that takes only bytes: text becomes that here. Of those, the shortest with all the arguments.
+    val passed = arguments.keys.map { camel(it.removeSuffix("_ms")) }
     val method = handle::class.memberFunctions.filter { it.name == name }
         .filter { method -> method.annotations.none { it is Deprecated } }
-        .minByOrNull { method -> method.valueParameters.count { "String" in it.type.toString() } }
+        .minWithOrNull(
+            compareBy(
+                { method -> method.valueParameters.count { "String" in it.type.toString() } },
+                { method -> -method.valueParameters.count { it.name in passed } },
+                { method -> method.valueParameters.size },
+            ),
+        )
         ?: throw Problem("there is no such verb")
     val own = when (verb) {
         "scan" -> arguments - "take"
@@ -84,7 +92,7 @@ private suspend fun scanned(found: Flow<*>, arguments: Map<String, Any?>): List<
 /** An argument of a script as what the method wants. */
 private fun converted(given: Any?, type: KType): Any? = when (val wanted = type.jvmErasure) {
     ByteArray::class -> bytes(given)
-    Duration::class -> (given as Long).milliseconds
+    Duration::class -> (given as Long?)?.milliseconds
     Int::class -> Math.toIntExact(given as Long)
     Double::class -> (given as Number).toDouble()
     Consistency::class -> Consistency.valueOf((given as String).uppercase())
@@ -104,6 +112,8 @@ private fun converted(given: Any?, type: KType): Any? = when (val wanted = type.
 
 private fun change(given: List<*>): Change = when (given.first()) {
     "put" -> given.let { (_, key, value) -> Change.Put(bytes(key), bytes(value)) }
+    "put_ttl" -> given.let { (_, key, value, ttl) -> Change.Put(bytes(key), bytes(value), ttl = (ttl as Long).milliseconds) }
+    "put_lease" -> given.let { (_, key, value, lease) -> Change.Put(bytes(key), bytes(value), lease = lease as Lease) }
     "delete" -> given.let { (_, key) -> Change.Delete(bytes(key)) }
     else -> throw Problem("there is no such change")
 }

@@ -1,0 +1,130 @@
+//! Writes with an expiry or a fence, and the calls that read and change a key's TTL.
+
+use std::sync::Arc;
+
+use kvcore::api;
+
+use crate::call::{Cancel, call, call_unless_cancelled};
+use crate::client::ClientHandle;
+use crate::error::CallError;
+use crate::lock::Fence;
+use crate::many::Change;
+use crate::number;
+use crate::options::CallOptions;
+
+/// When a key is deleted. At most one field may be set; with neither, the key does not expire.
+#[derive(Clone, Copy, Debug, uniffi::Record)]
+pub struct Expiry {
+    /// After this time.
+    pub ttl_ms: Option<i64>,
+    /// When the lease with this id ends.
+    pub lease: Option<i64>,
+}
+
+impl TryFrom<Expiry> for api::Expiry {
+    type Error = api::Error;
+
+    fn try_from(expiry: Expiry) -> api::Result<api::Expiry> {
+        let ttl = number::time_if_any("ttl", expiry.ttl_ms)?;
+        api::Expiry::new(ttl, number::given_if_any("lease", expiry.lease)?.map(api::LeaseId))
+    }
+}
+
+/// A write of a one-shot commit.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct Write {
+    /// The put or delete.
+    pub change: Change,
+    /// The expiry of a put.
+    pub expiry: Expiry,
+}
+
+impl TryFrom<Write> for (api::Change, api::Expiry) {
+    type Error = api::Error;
+
+    fn try_from(write: Write) -> api::Result<Self> {
+        Ok((write.change.into(), write.expiry.try_into()?))
+    }
+}
+
+/// The expiry of an existing key.
+#[derive(Clone, Copy, Debug, uniffi::Record)]
+pub struct Ttl {
+    /// The key's revision.
+    pub revision: i64,
+    /// The time left, rounded up. None: the key does not expire.
+    pub remaining_ms: Option<i64>,
+    /// Whether the key belongs to a lease.
+    pub leased: bool,
+}
+
+impl From<api::Ttl> for Ttl {
+    fn from(ttl: api::Ttl) -> Ttl {
+        Ttl {
+            revision: number::shown(ttl.revision),
+            remaining_ms: ttl.remaining.map(number::milliseconds),
+            leased: ttl.leased,
+        }
+    }
+}
+
+#[uniffi::export]
+impl ClientHandle {
+    /// Sets the value and the expiry of a key, unless the fence's lock is lost; the new revision.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn put_with(
+        &self,
+        key: Vec<u8>,
+        value: Vec<u8>,
+        expiry: Expiry,
+        fence: Option<Fence>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<i64, CallError> {
+        let (expiry, fence) = (expiry.try_into()?, fence.map(TryInto::try_into).transpose()?);
+        let put = || {
+            Ok(self.client.put_with(key.into(), value.into(), expiry, fence, options.options()?))
+        };
+        Ok(number::shown(call_unless_cancelled(cancel, put).await?))
+    }
+
+    /// Removes a key, unless the fence's lock is lost; whether it existed.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn delete_with(
+        &self,
+        key: Vec<u8>,
+        fence: Option<Fence>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<bool, CallError> {
+        let fence = fence.map(TryInto::try_into).transpose()?;
+        let delete = || Ok(self.client.delete_with(key.into(), fence, options.options()?));
+        call_unless_cancelled(cancel, delete).await
+    }
+
+    /// The expiry of a key; None if the key is absent.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn ttl(
+        &self,
+        key: Vec<u8>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Option<Ttl>, CallError> {
+        let ttl = || Ok(self.client.ttl(key.into(), options.options()?));
+        Ok(call(cancel, ttl).await?.map(Ttl::from))
+    }
+
+    /// Renews a key's TTL, or removes it if `ttl_ms` is None; whether the key exists.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn set_ttl(
+        &self,
+        key: Vec<u8>,
+        ttl_ms: Option<i64>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<bool, CallError> {
+        let ttl = number::time_if_any("ttl", ttl_ms)?;
+        let set = || Ok(self.client.set_ttl(key.into(), ttl, options.options()?));
+        call_unless_cancelled(cancel, set).await
+    }
+}

@@ -1,0 +1,135 @@
+//! Locks, elections and their fences.
+
+use std::sync::Arc;
+
+use kvcore::api::{self, Lock};
+
+use crate::call::{Cancel, call, call_unless_cancelled, guard};
+use crate::client::{ClientHandle, Entry};
+use crate::error::CallError;
+use crate::number;
+use crate::options::CallOptions;
+
+/// Identifies one acquisition of a lock.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct Fence {
+    /// The key that stores the lock.
+    pub key: Vec<u8>,
+    /// The holder's token.
+    pub token: i64,
+}
+
+impl From<api::Fence> for Fence {
+    fn from(fence: api::Fence) -> Fence {
+        Fence { key: fence.key.into(), token: number::shown(fence.token) }
+    }
+}
+
+impl TryFrom<Fence> for api::Fence {
+    type Error = api::Error;
+
+    fn try_from(fence: Fence) -> api::Result<api::Fence> {
+        Ok(api::Fence { key: fence.key.into(), token: number::given("token", fence.token)? })
+    }
+}
+
+/// The key that stores the lock with this name.
+#[uniffi::export]
+pub fn lock_key(name: Vec<u8>) -> Vec<u8> {
+    api::Fence::of_lock(&name, 0).key.into()
+}
+
+/// The key that stores the election with this name.
+#[uniffi::export]
+pub fn election_key(name: Vec<u8>) -> Vec<u8> {
+    api::Fence::of_election(&name, 0).key.into()
+}
+
+/// An acquired lock or a won election. Freeing the handle releases it in the background.
+#[derive(uniffi::Object)]
+pub struct LockHandle(Lock);
+
+#[uniffi::export]
+impl LockHandle {
+    /// The fence for writes that depend on this lock.
+    pub fn fence(&self) -> Fence {
+        self.0.fence().into()
+    }
+
+    /// Whether the lock may have been lost.
+    pub fn is_lost(&self) -> bool {
+        self.0.is_lost()
+    }
+
+    /// Completes when the lock may have been lost.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn lost(&self, cancel: Option<Arc<Cancel>>) -> Result<(), CallError> {
+        call(cancel, || Ok(self.0.lost())).await
+    }
+
+    /// Releases the lock; whether it was still held. It takes no `Cancel`, because cancelled tasks call it to clean up.
+    pub async fn release(&self) -> Result<bool, CallError> {
+        call(None, || Ok(self.0.release())).await
+    }
+
+    /// Like `release`, but blocks the thread.
+    pub fn release_blocking(&self) -> Result<bool, CallError> {
+        Ok(guard(|| self.0.release().wait())?)
+    }
+}
+
+#[uniffi::export]
+impl ClientHandle {
+    /// Acquires a lock. Without `wait_ms` it waits indefinitely.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn lock(
+        &self,
+        name: Vec<u8>,
+        ttl_ms: i64,
+        wait_ms: Option<i64>,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<LockHandle, CallError> {
+        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::time_if_any("wait", wait_ms)?);
+        let lock = || Ok(self.client.lock(name.into(), ttl, wait));
+        Ok(LockHandle(call_unless_cancelled(cancel, lock).await?))
+    }
+
+    /// Acquires a lock if it is free.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn try_lock(
+        &self,
+        name: Vec<u8>,
+        ttl_ms: i64,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Option<Arc<LockHandle>>, CallError> {
+        let lock = || Ok(self.client.try_lock(name.into(), number::time("ttl", ttl_ms)?));
+        Ok(call_unless_cancelled(cancel, lock).await?.map(LockHandle).map(Arc::new))
+    }
+
+    /// Completes when this candidate is elected. Without `wait_ms` it waits indefinitely.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn campaign(
+        &self,
+        name: Vec<u8>,
+        value: Vec<u8>,
+        ttl_ms: i64,
+        wait_ms: Option<i64>,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<LockHandle, CallError> {
+        let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::time_if_any("wait", wait_ms)?);
+        let campaign = || Ok(self.client.campaign(name.into(), value.into(), ttl, wait));
+        Ok(LockHandle(call_unless_cancelled(cancel, campaign).await?))
+    }
+
+    /// The value of an election's leader, with its token as the revision; None if there is no leader.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn leader(
+        &self,
+        name: Vec<u8>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Option<Entry>, CallError> {
+        let leader = || Ok(self.client.leader(name.into(), options.options()?));
+        Ok(call(cancel, leader).await?.map(Entry::from))
+    }
+}
