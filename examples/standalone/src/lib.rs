@@ -5,19 +5,21 @@
 //! It uses only `kvcore::api`, like any other host. `serve` starts a node, prints one ready line to stdout, and
 //! closes the node on a signal or after it leaves the cluster. `verify` and `inspect` read a stopped node's data
 //! directory; `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
-//! `status --watch`, `dump` and `load` run until their work is complete.
+//! `status --watch`, `dump`, `load` and `lock` run until their work is complete, and `watch` until it is stopped.
 //!
 //! Guarantees for scripts: stdout carries only results. Errors go to stderr as `error: Kind: message`. The exit
 //! status is 0 for success, 1 for an error or an absent key, and 2 for a usage error. Closing the pipe during a
-//! long result is not an error.
+//! long result is not an error. `lock` exits with the status of its command.
 
 mod args;
 mod bulk;
+mod child;
 mod commands;
 mod config;
 mod logging;
 pub mod malloc;
 mod output;
+mod signals;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -46,6 +48,31 @@ enum Command {
     Get(commands::kv::Get),
     /// Remove a key, and print `deleted` or `absent`.
     Delete(commands::kv::Delete),
+    /// Print or change the time until a key expires; exit 1 if it is absent.
+    ///
+    /// Prints the remaining seconds, or `never`. A key with a lease has the remaining time of its lease. --set and
+    /// --clear keep the value and the revision, and print the new TTL.
+    Ttl(commands::ttl::Ttl),
+    /// Print the changes of a key or a prefix as they happen.
+    ///
+    /// Each line is `put` TAB KEY TAB VALUE or `delete` TAB KEY, escaped as by `scan`. On a terminal, control
+    /// characters are escaped too. Changes are ordered per key, and continue across failovers. The exit status is 0
+    /// after SIGINT, SIGTERM or the closing of the pipe, and 1 if the history after a cursor is no longer available.
+    Watch(commands::watch::Watch),
+    /// Run a command while holding a lock.
+    ///
+    /// COMMAND runs without a shell. Its environment has the fencing token in DISTKV_LOCK_TOKEN, and the argument
+    /// for `put --fence` and `delete --fence` in DISTKV_LOCK_FENCE. SIGINT and SIGTERM are forwarded to it. The
+    /// lock is renewed in the background and released when COMMAND exits.
+    ///
+    /// If the lock may have been lost, COMMAND and its descendants get SIGTERM, and SIGKILL 2 seconds later. If
+    /// `distkv lock` is killed, the kernel kills COMMAND (but not its descendants or a setuid program), and the
+    /// lock expires after its TTL. Another holder can start before COMMAND has stopped, so fence its writes.
+    ///
+    /// The exit status is that of COMMAND, or 128 plus the number of the signal that ended it or the wait for the
+    /// lock. It is 1 if the lock was not acquired or may have been lost, 126 if COMMAND cannot be run, and 127 if
+    /// it is not found.
+    Lock(commands::lock::Lock),
     /// Apply writes atomically if all checks hold.
     ///
     /// Checks and writes can be repeated, and writes are applied in command-line order. Prints a line per write:
@@ -70,6 +97,8 @@ enum Command {
     /// The formats are those of `scan`: JSON by default, or KEY TAB VALUE. A dump is not a point-in-time
     /// snapshot: it may or may not include concurrent writes. Transient errors are retried for a minute. An
     /// interrupted dump leaves FILE.part, and --resume continues after its last complete line.
+    ///
+    /// A key with a TTL or a lease is written with its remaining time, as ttl_ms.
     Dump(commands::dump::Dump),
     /// Import key-value pairs written by `dump`, and print their count.
     ///
@@ -77,6 +106,8 @@ enum Command {
     /// retried for a minute. FILE.progress records the acknowledged offset, from which --resume continues an
     /// interrupted load. At an invalid line, the command loads all earlier lines and fails with the line number;
     /// fix the line and use --resume.
+    ///
+    /// A key with ttl_ms expires that long after it is loaded.
     Load(commands::load::Load),
     /// Show the status of the responding node and its cluster.
     Status(commands::status::Status),
@@ -131,7 +162,7 @@ enum Command {
 
 /// Runs a command line, whose first argument is the program name, and returns the exit status.
 ///
-/// Writes to stdout and stderr, and `serve` handles SIGTERM and SIGINT, so call it in a dedicated process.
+/// Writes to stdout and stderr, and `serve`, `watch` and `lock` handle signals, so call it in a dedicated process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     let command = match CommandLine::try_parse_from(arguments) {
         Ok(line) => line.command,
@@ -146,6 +177,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Put(put) => put.run(),
         Command::Get(get) => get.run(),
         Command::Delete(delete) => delete.run(),
+        Command::Ttl(ttl) => ttl.run(),
+        Command::Watch(watch) => watch.run(),
+        Command::Lock(lock) => return finish(lock.run()),
         Command::Commit(commit) => commit.run(),
         Command::Increment(increment) => increment.run(),
         Command::Count(count) => count.run(),
@@ -177,7 +211,12 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Completion(completion) => completion.run(),
         Command::Man(manual) => manual.run(),
     };
+    finish(outcome.map(|code| u8::from(code != ExitCode::SUCCESS)))
+}
+
+/// Reports the error of a command, if any, and returns its exit status.
+fn finish(outcome: kvcore::api::Result<u8>) -> u8 {
     let error = outcome.as_ref().err().map(|error| format!("error: {}: {error}", error.kind()));
     logging::end(error.as_deref());
-    outcome.map_or(1, |code| u8::from(code != ExitCode::SUCCESS))
+    outcome.unwrap_or(1)
 }

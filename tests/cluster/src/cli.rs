@@ -1,7 +1,8 @@
 //! Runs CLI client commands as subprocesses.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -20,6 +21,16 @@ pub struct Ran {
 }
 
 impl Ran {
+    /// Checks that this is a usage error: exit code 2, nothing on stdout, and `word` in the message.
+    ///
+    /// # Panics
+    /// If it is not.
+    #[track_caller]
+    pub fn assert_usage_error(&self, word: &str) {
+        assert_eq!((self.code, self.stdout.as_str()), (Some(2), ""), "{self:?}");
+        assert!(self.stderr.contains(word), "expected {word} in: {}", self.stderr);
+    }
+
     /// What it wrote to stdout, if it succeeded.
     ///
     /// # Panics
@@ -63,6 +74,20 @@ pub fn distkv_with(arguments: &[&str], stdin: Vec<u8>) -> Ran {
     Running::begin(arguments).finish(stdin)
 }
 
+/// The lines that a running command prints.
+pub struct Lines(Receiver<String>);
+
+impl Lines {
+    /// Waits for the next line, and returns it without its newline.
+    ///
+    /// # Panics
+    /// If the output ends, or no line arrives within a minute.
+    #[track_caller]
+    pub fn next(&self) -> String {
+        self.0.recv_timeout(Duration::from_secs(60)).expect("the command prints another line")
+    }
+}
+
 /// A command under way, which does not outlive its test.
 pub struct Running {
     child: Child,
@@ -94,6 +119,30 @@ impl Running {
     #[track_caller]
     pub fn stdout(&mut self) -> ChildStdout {
         self.child.stdout.take().expect("its stdout is there")
+    }
+
+    /// Takes its stdout, to be read line by line.
+    ///
+    /// # Panics
+    /// If it was taken before.
+    #[track_caller]
+    pub fn lines(&mut self) -> Lines {
+        let lines = BufReader::new(self.stdout()).lines();
+        let (sender, receiver) = sync_channel(100);
+        // The thread ends when the pipe closes or the receiver is dropped.
+        thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        Lines(receiver)
+    }
+
+    /// Sends it a signal, named without `SIG`.
+    ///
+    /// # Panics
+    /// If the signal cannot be sent.
+    #[track_caller]
+    pub fn signal(&self, name: &str) {
+        let sent =
+            Command::new("kill").args([format!("-{name}"), self.child.id().to_string()]).status();
+        assert!(sent.unwrap().success(), "cannot send SIG{name} to {}", self.line);
     }
 
     /// Gives it this on its stdin, and waits until it ends.

@@ -41,7 +41,7 @@ mod workloads;
 pub use binary::{binary, older};
 pub use checks::linearizability::{Call, KEYS, Number, Operation, check};
 pub use checks::recorder::{End, Keys, Mode, Progress, record};
-pub use cli::{Ran, Running, distkv, distkv_with};
+pub use cli::{Lines, Ran, Running, distkv, distkv_with};
 pub use client::{connect, partition_keys, patient};
 pub use cluster::Cluster;
 pub use direct::Direct;

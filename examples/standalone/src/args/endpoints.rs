@@ -86,6 +86,20 @@ impl Hearing {
     }
 }
 
+/// Repeats a call after transient errors.
+///
+/// # Errors
+/// As [`Hearing::of`], counted from the start of this function.
+pub fn retry<T>(mut call: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut hearing = Hearing::begin();
+    loop {
+        if let Some(answer) = hearing.of(call())? {
+            return Ok(answer);
+        }
+        std::thread::sleep(PERIOD);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use kvcore::api::{Error, Kind};

@@ -4,5 +4,7 @@ pub mod consistency;
 mod credentials;
 pub mod endpoints;
 pub mod environment;
+pub mod fence;
 pub mod node_name;
 pub mod seconds;
+pub mod ttl;

@@ -1,14 +1,27 @@
 //! Encodes and decodes a key-value pair as a line of TSV or JSON.
 //!
-//! Arbitrary bytes round-trip, and always encode to a single line of valid UTF-8.
+//! Arbitrary bytes round-trip, and always encode to a single line of valid UTF-8. A TTL is an extra field that
+//! versions without TTLs refuse, so they cannot load an expiring key as a permanent one.
 
 use std::str;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::ValueEnum;
-use kvcore::api::{Bytes, Error, Limits, Pair, Result};
+use kvcore::api::{Bytes, Error, Limits, Pair, Result, ttl_from_seconds};
 use serde::{Deserialize, Serialize};
+
+/// The start of the third TSV column. It distinguishes a TTL from an unescaped tab in a value.
+const TTL_COLUMN: &str = "ttl_ms=";
+
+/// The contents of an input line.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Record {
+    pub key: Bytes,
+    pub value: Bytes,
+    pub ttl: Option<Duration>,
+}
 
 /// How lines are written.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -25,7 +38,32 @@ impl Format {
     /// # Errors
     /// `Internal`; a defect.
     pub fn write(self, pair: &Pair, keys_only: bool, text: &mut Vec<u8>) -> Result<()> {
-        let value = (!keys_only).then_some(&pair.value);
+        self.line(pair, (!keys_only).then_some(&pair.value), None, text)
+    }
+
+    /// Like [`write`](Format::write), with the remaining time of a key that expires.
+    ///
+    /// # Errors
+    /// As [`write`](Format::write).
+    pub fn write_with_ttl(
+        self,
+        pair: &Pair,
+        ttl: Option<Duration>,
+        text: &mut Vec<u8>,
+    ) -> Result<()> {
+        // An overdue key that has not been deleted yet still needs a valid TTL.
+        let millis = |ttl: Duration| u64::try_from(ttl.as_nanos().div_ceil(1_000_000).max(1));
+        let ttl_ms = ttl.map(|ttl| millis(ttl).unwrap_or(u64::MAX));
+        self.line(pair, Some(&pair.value), ttl_ms, text)
+    }
+
+    fn line(
+        self,
+        pair: &Pair,
+        value: Option<&Bytes>,
+        ttl_ms: Option<u64>,
+        text: &mut Vec<u8>,
+    ) -> Result<()> {
         match self {
             Format::Tsv => {
                 escape(&pair.key, text);
@@ -33,9 +71,13 @@ impl Format {
                     text.push(b'\t');
                     escape(value, text);
                 }
+                if let Some(ttl_ms) = ttl_ms {
+                    text.extend(format!("\t{TTL_COLUMN}{ttl_ms}").bytes());
+                }
             }
             Format::Json => {
-                let object = Object::of(&pair.key, value, pair.revision);
+                let ttl_ms = ttl_ms.map(Into::into);
+                let object = Object { ttl_ms, ..Object::of(&pair.key, value, pair.revision) };
                 serde_json::to_writer(&mut *text, &object).map_err(|error| {
                     Error::internal("a pair cannot be written as json").because(error)
                 })?;
@@ -45,24 +87,24 @@ impl Format {
         Ok(())
     }
 
-    /// The key and the value of a line, which is given without its newline.
+    /// The record of a line, which is given without its newline.
     ///
     /// # Errors
     /// What is wrong with the line.
-    pub fn read(self, line: &[u8]) -> Result<(Bytes, Bytes), String> {
+    pub fn read(self, line: &[u8]) -> Result<Record, String> {
         let line = str::from_utf8(line).map_err(|error| {
             format!("invalid UTF-8 at byte {}", error.valid_up_to().saturating_add(1))
         })?;
-        let (key, value) = match self {
+        let record = match self {
             Format::Tsv => separated(line)?,
             Format::Json => object(line)?,
         };
         let limits = Limits::default();
         limits
-            .check_key(&key)
-            .and_then(|()| limits.check_value(&value))
+            .check_key(&record.key)
+            .and_then(|()| limits.check_value(&record.value))
             .map_err(|e| e.to_string())?;
-        Ok((key.into(), value.into()))
+        Ok(record)
     }
 }
 
@@ -80,6 +122,9 @@ pub struct Object {
     value_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     revision: Option<u64>,
+    /// Any JSON value, so that the error for an invalid one can name the field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<serde_json::Value>,
 }
 
 impl Object {
@@ -87,7 +132,7 @@ impl Object {
     pub fn of(key: &Bytes, value: Option<&Bytes>, revision: u64) -> Object {
         let (key, key_base64) = texts(key);
         let (value, value_base64) = value.map(|value| texts(value)).unwrap_or_default();
-        Object { key, key_base64, value, value_base64, revision: Some(revision) }
+        Object { key, key_base64, value, value_base64, revision: Some(revision), ttl_ms: None }
     }
 }
 
@@ -99,7 +144,7 @@ fn texts(bytes: &[u8]) -> (Option<String>, Option<String>) {
     }
 }
 
-fn object(line: &str) -> Result<(Vec<u8>, Vec<u8>), String> {
+fn object(line: &str) -> Result<Record, String> {
     let object: Object = serde_json::from_str(line).map_err(|error| {
         let said = error.to_string();
         // That it is in the first line of this line helps nobody.
@@ -114,19 +159,37 @@ fn object(line: &str) -> Result<(Vec<u8>, Vec<u8>), String> {
         (None, None) => Err(format!("neither {name} nor {name}_base64 is set")),
         (Some(_), Some(_)) => Err(format!("both {name} and {name}_base64 are set")),
     };
-    let key = bytes("key", object.key, object.key_base64)?;
-    Ok((key, bytes("value", object.value, object.value_base64)?))
+    Ok(Record {
+        key: bytes("key", object.key, object.key_base64)?.into(),
+        value: bytes("value", object.value, object.value_base64)?.into(),
+        ttl: object.ttl_ms.map(|millis| ttl(millis.as_u64())).transpose()?,
+    })
 }
 
-fn separated(line: &str) -> Result<(Vec<u8>, Vec<u8>), String> {
+fn separated(line: &str) -> Result<Record, String> {
     let (key, value) = line.split_once('\t').ok_or("no tab found; expected KEY TAB VALUE")?;
-    if value.contains('\t') {
-        return Err("more than one tab; escape tabs in keys and values as \\t".into());
-    }
-    Ok((unescape(key)?, unescape(value)?))
+    let (value, ttl) = match value.split_once('\t') {
+        None => (value, None),
+        Some((value, column)) => {
+            let millis = column
+                .strip_prefix(TTL_COLUMN)
+                .ok_or("more than one tab; escape tabs in keys and values as \\t")?;
+            (value, Some(ttl(millis.parse().ok())?))
+        }
+    };
+    Ok(Record { key: unescape(key)?.into(), value: unescape(value)?.into(), ttl })
 }
 
-fn escape(bytes: &[u8], text: &mut Vec<u8>) {
+/// Validates a `ttl_ms` field; `None` stands for one that is not an unsigned integer.
+fn ttl(millis: Option<u64>) -> Result<Duration, String> {
+    let millis = millis.filter(|millis| *millis > 0);
+    let ttl = Duration::from_millis(millis.ok_or("ttl_ms is not a positive integer")?);
+    ttl_from_seconds(ttl.as_secs_f64()).map_err(|error| error.to_string())?;
+    Ok(ttl)
+}
+
+/// Appends bytes as a TSV column.
+pub fn escape(bytes: &[u8], text: &mut Vec<u8>) {
     for chunk in bytes.utf8_chunks() {
         for byte in chunk.valid().bytes() {
             match byte {

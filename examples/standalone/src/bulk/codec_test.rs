@@ -16,7 +16,7 @@ fn written(format: Format, key: &[u8], value: &[u8]) -> String {
 }
 
 fn read(format: Format, line: &str) -> Result<(Vec<u8>, Vec<u8>), String> {
-    format.read(line.as_bytes()).map(|(key, value)| (key.to_vec(), value.to_vec()))
+    format.read(line.as_bytes()).map(|record| (record.key.to_vec(), record.value.to_vec()))
 }
 
 /// Bytes as they are stored: mostly text, with all that lines have a meaning for, or anything at all.
@@ -43,9 +43,9 @@ proptest! {
     #[test]
     fn any_line_is_read_or_refused(line in bytes(0)) {
         for format in [Format::Tsv, Format::Json] {
-            if let Ok((key, value)) = format.read(&line) {
-                let text = written(format, &key, &value);
-                prop_assert_eq!(format.read(text.trim_end_matches('\n').as_bytes()), Ok((key, value)));
+            if let Ok(record) = format.read(&line) {
+                let text = written(format, &record.key, &record.value);
+                prop_assert_eq!(format.read(text.trim_end_matches('\n').as_bytes()), Ok(record));
             }
         }
     }
@@ -83,6 +83,7 @@ fn what_is_wrong_with_a_line_is_said() {
         ("", "no tab"),
         ("key", "no tab"),
         ("a\tb\tc", "more than one tab"),
+        ("a\tb\t5", "more than one tab"),
         ("a\\q\tb", "backslash"),
         ("a\tb\\", "backslash"),
         ("a\t\\x", "backslash"),
@@ -121,4 +122,37 @@ fn a_revision_may_be_left_out() {
     let line = "{\"value\":\"1\",\"key\":\"a\"}";
     assert_eq!(read(Format::Json, line), Ok((b"a".to_vec(), b"1".to_vec())));
     assert_eq!(read(Format::Tsv, "\\x41\\xFf\t"), Ok((b"A\xff".to_vec(), Vec::new())));
+}
+
+#[test]
+fn a_ttl_is_an_extra_field_in_whole_milliseconds() {
+    let line = |format: Format, ttl| {
+        let mut text = Vec::new();
+        format.write_with_ttl(&pair(b"a", b"1"), ttl, &mut text).unwrap();
+        String::from_utf8(text).unwrap()
+    };
+    let ttl = Some(Duration::from_micros(1_500_001));
+    assert_eq!(line(Format::Tsv, ttl), "a\t1\tttl_ms=1501\n");
+    assert_eq!(
+        line(Format::Json, ttl),
+        "{\"key\":\"a\",\"value\":\"1\",\"revision\":7,\"ttl_ms\":1501}\n"
+    );
+    for format in [Format::Tsv, Format::Json] {
+        let loaded = |ttl| format.read(line(format, ttl).trim_end().as_bytes()).unwrap().ttl;
+        assert_eq!(loaded(ttl), Some(Duration::from_millis(1501)));
+        assert_eq!(loaded(Some(Duration::ZERO)), Some(Duration::from_millis(1)));
+        assert_eq!(loaded(None), None);
+        assert_eq!(line(format, None), written(format, b"a", b"1"));
+    }
+}
+
+#[test]
+fn an_invalid_ttl_is_refused() {
+    for ttl in ["0", "-1", "1.5", "\"NaN\"", "18446744073709551615"] {
+        let json = format!("{{\"key\":\"a\",\"value\":\"\",\"ttl_ms\":{ttl}}}");
+        for (format, line) in [(Format::Json, json), (Format::Tsv, format!("a\t\tttl_ms={ttl}"))] {
+            let error = read(format, &line).unwrap_err();
+            assert!(error.contains("ttl"), "{line}: {error}");
+        }
+    }
 }

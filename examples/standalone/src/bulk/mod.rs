@@ -7,3 +7,4 @@ pub mod codec;
 pub mod partial_dump;
 pub mod sink;
 pub mod source;
+pub mod ttls;

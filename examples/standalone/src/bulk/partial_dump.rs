@@ -51,11 +51,11 @@ impl Beginning {
             std::mem::swap(&mut line, &mut last);
         }
         if found.lines > 0 {
-            let (key, _) = format.read(&last).map_err(|what| {
+            let record = format.read(&last).map_err(|what| {
                 refused(format!("cannot resume, the last line is invalid (check --format): {what}"))
                     .with("line", found.lines)
             })?;
-            found.last = Some(key);
+            found.last = Some(record.key);
         }
         Ok(found)
     }

@@ -1,8 +1,10 @@
 //! Streams output to stdout or to an atomically replaced file. A closed pipe is not an error.
 
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 
 use kvcore::api::Result;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::atomic_file::Part;
 
@@ -37,6 +39,13 @@ impl Sink {
     }
 }
 
+/// Whether the reader of a pipe, socket or terminal has closed it. Does not write or block.
+pub fn is_closed(output: &impl AsFd) -> bool {
+    let mut polled = [PollFd::new(output, PollFlags::empty())];
+    // With no events requested, only errors and hang-ups are reported.
+    poll(&mut polled, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+}
+
 fn taken(out: &mut impl Write, bytes: &[u8]) -> Result<bool> {
     match out.write_all(bytes).and_then(|()| out.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
@@ -52,7 +61,9 @@ mod tests {
     fn a_closed_pipe_is_an_end_and_no_error() {
         let (reader, mut writer) = io::pipe().unwrap();
         assert!(taken(&mut writer, b"all").unwrap());
+        assert!(!is_closed(&writer));
         drop(reader);
+        assert!(is_closed(&writer));
         assert!(!taken(&mut writer, b"more").unwrap());
         let mut room = [0; 2];
         assert!(taken(&mut room.as_mut_slice(), b"much").is_err());

@@ -5,19 +5,19 @@ use std::io::{self, IsTerminal};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::thread;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use kvcore::api::{Bytes, Error, Kind, Pair, Result, Scan, ScanOptions};
+use kvcore::api::{Bytes, CallOptions, Error, Kind, Result, Scan, ScanOptions};
 use serde::Serialize;
 
 use crate::args::consistency::Freshness;
-use crate::args::endpoints::{Hearing, PERIOD, Target};
+use crate::args::endpoints::{Target, retry};
 use crate::bulk::atomic_file::Part;
 use crate::bulk::codec::Format;
 use crate::bulk::partial_dump::Beginning;
 use crate::bulk::sink::Sink;
+use crate::bulk::ttls::{self, Reader};
 use crate::output::{progress_bar, report};
 
 #[derive(Args)]
@@ -66,10 +66,15 @@ impl Dump {
         };
         let (client, _) = self.target.connect()?;
         let scan = client.scan(self.options(beginning.last))?;
+        let (consistency, prefer) = (self.freshness.consistency(), self.freshness.prefer());
+        let reader = Reader {
+            client,
+            options: CallOptions { consistency, prefer, ..CallOptions::default() },
+        };
         // Lines and a bar on one terminal would be neither.
         let alone = self.file().is_none() && io::stdout().is_terminal();
         let bar = if alone { ProgressBar::hidden() } else { progress_bar::keys("dumping")? };
-        let dumped = dump(&scan, self.format, &mut sink, &bar);
+        let dumped = dump(&scan, &reader, self.format, &mut sink, &bar);
         bar.finish_and_clear();
         let Some(dumped) = dumped? else { return Ok(ExitCode::SUCCESS) };
         sink.finish()?;
@@ -144,32 +149,27 @@ fn behind(prefix: &[u8]) -> Option<Bytes> {
 }
 
 /// How many were written; None if nobody reads them any more.
-fn dump(scan: &Scan, format: Format, sink: &mut Sink, bar: &ProgressBar) -> Result<Option<u64>> {
+fn dump(
+    scan: &Scan,
+    reader: &Reader,
+    format: Format,
+    sink: &mut Sink,
+    bar: &ProgressBar,
+) -> Result<Option<u64>> {
     let (mut text, mut dumped) = (Vec::new(), 0);
     loop {
-        let pairs = next(scan)?;
+        let pairs = retry(|| scan.next().wait())?;
         if pairs.is_empty() {
             return Ok(Some(dumped));
         }
         text.clear();
-        pairs.iter().try_for_each(|pair| format.write(pair, false, &mut text))?;
+        let pairs = ttls::attach(reader, pairs)?;
+        pairs.iter().try_for_each(|(pair, ttl)| format.write_with_ttl(pair, *ttl, &mut text))?;
         if !sink.write(&text)? {
             return Ok(None);
         }
         dumped += pairs.len() as u64;
         bar.set_position(dumped);
-    }
-}
-
-/// The next pairs, as soon as somebody answers.
-fn next(scan: &Scan) -> Result<Vec<Pair>> {
-    // From now on: whoever reads the lines may have taken long.
-    let mut hearing = Hearing::begin();
-    loop {
-        if let Some(pairs) = hearing.of(scan.next().wait())? {
-            return Ok(pairs);
-        }
-        thread::sleep(PERIOD);
     }
 }
 

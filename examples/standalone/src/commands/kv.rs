@@ -4,13 +4,16 @@ use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
-use kvcore::api::{Bytes, CallOptions, Entry, Result, limits};
+use kvcore::api::{Bytes, CallOptions, Entry, Expiry, Result, limits};
 use serde::Serialize;
 
 use crate::args::consistency::{self, Freshness};
 use crate::args::endpoints::Target;
+use crate::args::fence::Fenced;
+use crate::args::ttl;
 use crate::bulk::codec::Object;
 use crate::output::report;
 
@@ -33,6 +36,11 @@ pub struct Put {
     /// Only if the key is absent
     #[arg(long, conflicts_with = "if_revision")]
     if_absent: bool,
+    /// Delete the key after this many seconds [default: never; removes an earlier TTL]
+    #[arg(long, value_name = "SECONDS", value_parser = ttl::parse, allow_hyphen_values = true)]
+    ttl: Option<Duration>,
+    #[command(flatten)]
+    fenced: Fenced,
     /// Print a JSON object: revision
     #[arg(long)]
     json: bool,
@@ -54,7 +62,9 @@ impl Put {
             if_absent: self.if_absent,
             ..options
         };
-        let revision = client.put(bytes(self.key), value, options).wait()?;
+        let expiry = Expiry::new(self.ttl, None)?;
+        let revision =
+            client.put_with(bytes(self.key), value, expiry, self.fenced.fence, options).wait()?;
         let text = match self.json {
             true => report::json(&Written { revision })?,
             false => format!("{revision}\n"),
@@ -117,6 +127,8 @@ pub struct Delete {
     key: OsString,
     #[command(flatten)]
     condition: IfRevision,
+    #[command(flatten)]
+    fenced: Fenced,
     /// Print a JSON object: existed
     #[arg(long)]
     json: bool,
@@ -133,7 +145,7 @@ impl Delete {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let options = CallOptions { if_revision: self.condition.if_revision, ..options };
-        let existed = client.delete(bytes(self.key), options).wait()?;
+        let existed = client.delete_with(bytes(self.key), self.fenced.fence, options).wait()?;
         let text = match (self.json, existed) {
             (true, existed) => report::json(&Deleted { existed })?,
             (_, true) => "deleted\n".into(),

@@ -10,9 +10,9 @@ use kvcore::api::{Error, Kind, Result};
 use serde::Serialize;
 
 use crate::args::endpoints::Target;
-use crate::bulk::batches::{Batches, Put};
+use crate::bulk::batches::Batches;
 use crate::bulk::checkpoint::Progress;
-use crate::bulk::codec::Format;
+use crate::bulk::codec::{Format, Record};
 use crate::bulk::source::{Place, Source};
 use crate::output::{progress_bar, report};
 
@@ -143,9 +143,9 @@ impl Load {
                 }
             }
             match self.format.read(&line) {
-                Ok((key, value)) => {
-                    bytes += key.len() + value.len();
-                    puts.push((key, value));
+                Ok(record) => {
+                    bytes += record.key.len() + record.value.len();
+                    puts.push(record);
                     end = source.place();
                 }
                 Err(what) => {
@@ -163,7 +163,7 @@ impl Load {
 
 /// What was read of a source.
 struct Taken {
-    puts: Vec<Put>,
+    puts: Vec<Record>,
     /// Where the last of them ends.
     end: Place,
     next: Next,
@@ -214,7 +214,7 @@ mod tests {
         assert!(progress.is_some());
         let mut take = || {
             let Taken { puts, end, next } = load.take(&mut source);
-            let keys: Vec<_> = puts.into_iter().map(|put| put.0).collect();
+            let keys: Vec<_> = puts.into_iter().map(|put| put.key).collect();
             (keys, end.lines, next)
         };
         let (keys, end, next) = take();

@@ -7,6 +7,7 @@ pub mod health;
 pub mod kv;
 pub mod leave;
 pub mod load;
+pub mod lock;
 pub mod man;
 #[cfg(feature = "rocksdb")]
 pub mod offline;
@@ -19,5 +20,7 @@ pub mod security;
 pub mod serve;
 pub mod status;
 pub mod transfer;
+pub mod ttl;
 pub mod tune;
 pub mod upgrade;
+pub mod watch;

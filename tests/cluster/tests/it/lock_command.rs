@@ -1,0 +1,159 @@
+//! `distkv lock` and `--fence`: exclusion, exit statuses, signals and the loss of a lock.
+
+use std::fs;
+use std::time::Duration;
+
+use cluster::{Cluster, Lines, Ran, Running, Stage, binary, distkv, eventually};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Prints the fence and the process id, then waits until stdin closes.
+const HOLD: &str = "echo $DISTKV_LOCK_FENCE; echo $$; exec cat";
+
+fn begin(cluster: &Cluster, flags: &[&str], command: &[&str]) -> Running {
+    let lock = ["lock", "job:1", "--timeout=30", "--endpoints", &cluster.endpoints()];
+    Running::begin(&[&lock, flags, &["--"], command].concat())
+}
+
+fn lock(cluster: &Cluster, flags: &[&str], command: &[&str]) -> Ran {
+    begin(cluster, flags, command).finish(Vec::new())
+}
+
+fn script(cluster: &Cluster, ttl: &str, script: &str) -> (Running, Lines) {
+    let mut running = begin(cluster, &["--ttl", ttl], &["sh", "-c", script]);
+    let lines = running.lines();
+    (running, lines)
+}
+
+fn run(cluster: &Cluster, arguments: &[&str]) -> Ran {
+    distkv(&[arguments, &["--timeout=30", "--endpoints", &cluster.endpoints()]].concat())
+}
+
+#[track_caller]
+fn wait_until_ended(pid: &str) {
+    eventually(PATIENCE, "a process to end", || {
+        match fs::read_to_string(format!("/proc/{pid}/stat")) {
+            // An orphan stays a zombie if the init process does not reap it.
+            Ok(stat) if !stat.contains(") Z ") => Err(stat),
+            _ => Ok(()),
+        }
+    });
+}
+
+#[test]
+fn the_command_decides_the_exit_status_and_the_lock_is_always_released() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    // Each call succeeds only if the one before has released the lock.
+    let lock = |command: &[&str]| lock(&cluster, &["--try", "--ttl=600"], command);
+    assert_eq!(lock(&["echo", "$HOME; *", "--try"]).ok(), "$HOME; * --try\n");
+    assert_eq!(lock(&["sh", "-c", "exit 42"]).code, Some(42));
+    assert_eq!(lock(&["sh", "-c", "kill -KILL $$"]).code, Some(137));
+    let missing = lock(&[stage.path().join("missing").to_str().unwrap()]);
+    assert!(missing.code == Some(127) && missing.stderr.contains("missing"), "{missing:?}");
+    assert_eq!(lock(&[stage.path().to_str().unwrap()]).code, Some(126));
+    let token = || -> u64 { lock(&["printenv", "DISTKV_LOCK_TOKEN"]).ok().trim().parse().unwrap() };
+    let (first, second) = (token(), token());
+    assert!(first < second, "{first} then {second}");
+
+    lock(&[]).assert_usage_error("required");
+    for ttl in ["0", "-1", "NaN"] {
+        self::lock(&cluster, &["--ttl", ttl], &["true"]).assert_usage_error("ttl must be");
+    }
+    self::lock(&cluster, &["--ttl=0.01"], &["true"]).assert_refused("InvalidArgument", &["ttl"]);
+}
+
+#[test]
+fn a_held_lock_excludes_others_and_fences_writes() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=4"]);
+    let (holder, lines) = script(&cluster, "600", HOLD);
+    let fence = lines.next();
+    let read = [
+        binary().to_str().unwrap(),
+        "get",
+        "key",
+        "--timeout=30",
+        "--endpoints",
+        &cluster.endpoints(),
+    ];
+    let waiter = begin(&cluster, &["--ttl=600"], &read);
+    lock(&cluster, &["--try"], &["echo"]).assert_refused("Conflict", &["held", "job:1"]);
+    lock(&cluster, &["--wait=2"], &["echo"]).assert_refused("Conflict", &["timed out"]);
+
+    run(&cluster, &["put", "key", "1", "--fence", &fence]).ok();
+    assert_eq!(run(&cluster, &["delete", "key", "--fence", &fence]).ok(), "deleted\n");
+    run(&cluster, &["put", "key", "last", "--fence", &fence, "--ttl=600"]).ok();
+    holder.finish(Vec::new()).ok();
+    assert_eq!(waiter.finish(Vec::new()).ok(), "last\n");
+
+    run(&cluster, &["put", "key", "late", "--fence", &fence]).assert_refused("Conflict", &["lock"]);
+    run(&cluster, &["delete", "key", "--fence", &fence]).assert_refused("Conflict", &["lock"]);
+    run(&cluster, &["delete", "key", "--fence=job:0"]).assert_usage_error("positive integer");
+    assert_eq!(run(&cluster, &["get", "key"]).ok(), "last\n");
+}
+
+#[test]
+fn signals_are_forwarded_to_the_command() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    for (signal, status) in [("INT", 11), ("TERM", 12)] {
+        let traps =
+            "trap 'exit 11' INT; trap 'exit 12' TERM; echo ready; while sleep 0.1; do :; done";
+        let (holder, lines) = script(&cluster, "600", traps);
+        assert_eq!(lines.next(), "ready");
+        holder.signal(signal);
+        assert_eq!(holder.finish(Vec::new()).code, Some(status));
+        lock(&cluster, &["--try"], &["true"]).ok();
+    }
+}
+
+#[test]
+fn the_command_does_not_outlive_a_killed_holder() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    let (holder, lines) = script(&cluster, "5", "trap '' TERM; echo $$; exec sleep 120");
+    let child = lines.next();
+    holder.kill();
+    wait_until_ended(&child);
+    lock(&cluster, &[], &["true"]).ok();
+}
+
+#[test]
+fn a_holder_that_was_stopped_past_its_ttl_cannot_write_and_ends_its_processes() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    // The grandchild ignores SIGTERM, and becomes an orphan when the child exits.
+    let family = "trap '' TERM; sleep 120 & trap 'echo terminated; exit' TERM; echo $DISTKV_LOCK_FENCE; echo $!; wait";
+    let (holder, lines) = script(&cluster, "5", family);
+    let (fence, grandchild) = (lines.next(), lines.next());
+    holder.signal("STOP");
+    lock(&cluster, &[], &["true"]).ok();
+    holder.signal("CONT");
+    run(&cluster, &["put", "key", "late", "--fence", &fence]).assert_refused("Conflict", &["lock"]);
+    assert_eq!(lines.next(), "terminated");
+    holder.finish(Vec::new()).assert_refused("Conflict", &["may have been lost"]);
+    wait_until_ended(&grandchild);
+}
+
+#[test]
+fn the_command_is_terminated_when_the_cluster_is_unreachable() {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    let at = format!("--endpoints={}", cluster.endpoints());
+    let mut holder = Running::begin(&[
+        "lock",
+        "job",
+        "--ttl=5",
+        &at,
+        "--",
+        "sh",
+        "-c",
+        "echo $$; exec sleep 120",
+    ]);
+    let child = holder.lines().next();
+    cluster.seats[0].kill();
+    wait_until_ended(&child);
+    let ran = holder.finish(Vec::new());
+    assert!(ran.code == Some(1) && ran.stderr.contains("may have been lost"), "{ran:?}");
+}
