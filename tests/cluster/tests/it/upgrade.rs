@@ -52,6 +52,8 @@ impl Story {
             return;
         }
         upgrade("finalize").assert_refused("InvalidArgument", &["older version"]);
+        // The TTL lookups of a dump must not fail on older nodes.
+        assert!(!distkv(&["dump", "--timeout=20", "--endpoints", &endpoints]).ok().is_empty());
         distkv(&["health", "--wait", "--endpoints", &endpoints]).ok();
         assert!((1..3).all(|nth| self.replace(nth, binary())));
         upgrade("finalize").ok();
@@ -121,21 +123,48 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
             .seats
             .iter()
             .map(|seat| std::fs::read_to_string(seat.data_dir.join("identity.json")).unwrap());
-        identities.filter(|text| text.contains("\"format\": 4")).count()
+        identities.filter(|text| text.contains("\"format\": 5")).count()
     };
     assert!(upgrade("status").ok().starts_with("feature level 0"));
     cluster.seats[2].kill();
     assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
     cluster.seats[2].start();
-    eventually(PATIENCE, "level 3", || {
+    eventually(PATIENCE, "level 4", || {
         let finalized = upgrade("finalize");
         upgrade("status")
             .stdout
-            .starts_with("feature level 3")
+            .starts_with("feature level 4")
             .then_some(())
             .ok_or(finalized.stderr)
     });
     assert_eq!(locked(&cluster), 3);
     cluster.add(stage.seat("late"), &[]);
     assert_eq!(locked(&cluster), 4);
+}
+
+#[test]
+fn coordination_needs_feature_level_4() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=2", "--feature-level=3"]);
+    let at = format!("--endpoints={}", cluster.endpoints());
+    let run = |arguments: &[&str]| distkv(&[arguments, &["--timeout=20", &at]].concat());
+    let expiring = stage.path().join("expiring");
+    std::fs::write(&expiring, "b\t2\tttl_ms=600000\n").unwrap();
+    let load = ["load", expiring.to_str().unwrap(), "--format=tsv"];
+    let lock = ["lock", "job", "--timeout=20", &at, "--", "true"];
+
+    run(&["put", "a", "1"]).ok();
+    for refused in
+        [&["put", "a", "2", "--ttl=600"][..], &["ttl", "a", "--set=600"], &["watch", "a"], &load]
+    {
+        run(refused).assert_refused("Unsupported", &["feature level 4"]);
+    }
+    distkv(&lock).assert_refused("Unsupported", &["feature level 4"]);
+    assert_eq!(run(&["dump", "--format=tsv"]).ok(), "a\t1\n");
+
+    run(&["upgrade", "finalize"]).ok();
+    assert_eq!(run(&["ttl", "a"]).ok(), "never\n");
+    run(&load).ok();
+    assert!(run(&["dump", "--format=tsv"]).ok().starts_with("a\t1\nb\t2\tttl_ms="));
+    distkv(&lock).ok();
 }
