@@ -429,6 +429,9 @@ impl Inner {
         if fork::check(self.generation).is_err() || self.closed.send_replace(true) {
             return;
         }
+        if let Some(releases) = self.client.releases().filter(|_| Handle::try_current().is_err()) {
+            drop(Op::signal(&self.handle, releases.boxed()).wait());
+        }
         self.client.close();
         let runtime = self.runtime.lock().take();
         if let Some(pool) = self.pool.clone() {

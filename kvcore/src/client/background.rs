@@ -1,21 +1,34 @@
 //! The owner of a client's long-running tasks: those of watches, leases and locks.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
+use super::operations::Client;
 use super::watch::Hub;
+
+/// The longest that closing a client waits for releases.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Each task ends when its handles are gone, and all end when the client is closed.
 pub(super) struct Background {
     /// `None` once closed.
     tasks: Mutex<Option<JoinSet<()>>>,
     pub(super) hub: Hub,
+    /// Each lease or lock that was dropped holds a clone until it is released.
+    pub(super) releasing: Arc<()>,
 }
 
 impl Default for Background {
     fn default() -> Background {
-        Background { tasks: Mutex::new(Some(JoinSet::new())), hub: Hub::default() }
+        Background {
+            tasks: Mutex::new(Some(JoinSet::new())),
+            hub: Hub::default(),
+            releasing: Arc::default(),
+        }
     }
 }
 
@@ -31,5 +44,20 @@ impl Background {
     pub(super) fn close(&self) {
         let tasks = self.tasks.lock().take();
         drop(tasks);
+    }
+}
+
+impl Client {
+    /// If dropped leases or locks are being released, a future that waits briefly for that.
+    pub fn releases(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let background = self.background.clone();
+        let pending = move || Arc::strong_count(&background.releasing) > 1;
+        let any = pending();
+        any.then_some(async move {
+            let deadline = tokio::time::Instant::now() + RELEASE_TIMEOUT;
+            while pending() && tokio::time::Instant::now() < deadline {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        })
     }
 }

@@ -4,7 +4,7 @@
 //! up once that deadline has passed. A lease is renewed for as long as the cluster has it, so that its keys survive a
 //! failover that takes longer than its TTL.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -44,6 +44,16 @@ struct Shared {
     /// When the last confirmed request was sent, on the clock that counts during suspend.
     confirmed: Mutex<Duration>,
     lost: watch::Sender<bool>,
+    /// Set when the holder is dropped. It lasts as long as the release.
+    releasing: OnceLock<Arc<()>>,
+}
+
+impl Drop for Holder {
+    fn drop(&mut self) {
+        if !*self.ended.borrow() {
+            self.shared.releasing.get_or_init(|| self.shared.client.background.releasing.clone());
+        }
+    }
 }
 
 /// Reports the loss when renewal ends for any reason.
@@ -116,7 +126,14 @@ impl Holder {
     /// Starts renewing what was confirmed to a request that was sent at `sent`.
     pub(super) fn start(client: &Client, what: Renewed, ttl: Duration, sent: Duration) -> Holder {
         let (confirmed, lost) = (Mutex::new(sent), watch::Sender::new(false));
-        let shared = Arc::new(Shared { client: client.clone(), what, ttl, confirmed, lost });
+        let shared = Arc::new(Shared {
+            client: client.clone(),
+            what,
+            ttl,
+            confirmed,
+            lost,
+            releasing: OnceLock::new(),
+        });
         let ((ended, mut told), renewing) = (watch::channel(false), Renewing(shared.clone()));
         let task = async move {
             let shared = renewing.0.clone();

@@ -243,7 +243,7 @@ impl Apply for Partition {
         self.log_time.reached(self.header.time_ms);
         transactions::apply::load(&self.locks, view.as_ref(), self.group)?;
         self.expiry.load(view.as_ref(), self.group)?;
-        self.journal.load(view.as_ref(), self.header.revision)?;
+        self.journal.load(view.as_ref())?;
         self.sessions.load(view.as_ref())
     }
 
@@ -285,7 +285,7 @@ impl Apply for Partition {
         self.prefetched = HashMap::new();
         self.locks.written();
         self.expiry.written();
-        self.journal.written(self.header.revision);
+        self.journal.written();
     }
 }
 

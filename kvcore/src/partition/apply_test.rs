@@ -1,7 +1,6 @@
 use super::*;
 use crate::engine::MemoryEngine;
 use crate::partition::entry::{FORMAT, WITH_BATCHES, WITH_LEVEL};
-use crate::types::level;
 use crate::types::{SessionId, limits};
 
 struct Bench {

@@ -16,7 +16,7 @@ use crate::types::{Bug, Clock, ReplicaId, Seam, planted};
 
 /// The bounds of the period at which an idle leader logs the time.
 const SHORTEST_TICK: Duration = Duration::from_secs(1);
-const LONGEST_TICK: Duration = Duration::from_secs(600);
+const LONGEST_TICK: Duration = Duration::from_secs(60);
 
 /// A reading of a monotonic clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -123,7 +123,7 @@ impl Stamper {
         applied.0.advanced(self.stamp_after(applied, 0)).micros
     }
 
-    /// Whether the time should be logged. What has passed since the last stamp is lost if all replicas reboot.
+    /// Whether the time should be logged. What has passed since the last stamp is lost to a leader that starts later.
     pub(super) fn tick_is_due(&self) -> bool {
         let (elapsed, ago) = self.applied.get();
         elapsed.last.is_none_or(|last| last.clock != self.clock)

@@ -41,7 +41,7 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
     records::each(view, keys::expiry_range(group), usize::MAX, &mut |item| {
         records::decode::<expiry::apply::Record>(&item.value).map(drop)
     })?;
-    Journal::new(group, Feed::default()).load(view, header.revision)?;
+    Journal::new(group, Feed::default()).load(view)?;
     records::each(view, keys::journal_from(group, 0), usize::MAX, &mut |item| {
         watch::apply::changes(&item.value).map(drop)
     })?;

@@ -9,7 +9,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDes
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
-use self::Needs::{Admin, Node, Nothing, Read, ReadWrite, User, Write};
+use self::Needs::{Admin, AnyWrite, Node, Nothing, Read, ReadWrite, User, Write};
 use crate::plain::Raw;
 use crate::secure::{Authority, Link, Login, Secure, Wire, block_on, long};
 
@@ -20,6 +20,8 @@ enum Needs {
     Read,
     Write,
     ReadWrite,
+    /// Write permission on any prefix.
+    AnyWrite,
     Admin,
     Node,
 }
@@ -44,6 +46,20 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("distkv.v1.Kv.Count", "{}", Admin),
     // No key has this prefix, so only the scan is made. The deletes are batches.
     ("distkv.v1.Kv.DeletePrefix", r#"{"prefix": "a2V5Mw=="}"#, Read),
+    ("distkv.v1.Coordination.Watch", r#"{"key": "a2V5"}"#, Read),
+    ("distkv.v1.Coordination.Watch", r#"{"prefix": ""}"#, Admin),
+    (
+        "distkv.v1.Coordination.Write",
+        r#"{"writes": [{"key": "a2V5NQ==", "value": "", "expiry": {"ttl_ms": 9}}]}"#,
+        Write,
+    ),
+    ("distkv.v1.Coordination.GetTtl", r#"{"key": "a2V5"}"#, Read),
+    ("distkv.v1.Coordination.SetTtl", r#"{"key": "a2V5"}"#, Write),
+    ("distkv.v1.Coordination.GrantLease", r#"{"ttl_ms": 100}"#, AnyWrite),
+    ("distkv.v1.Coordination.RenewLease", r#"{"lease": 1}"#, AnyWrite),
+    ("distkv.v1.Coordination.RevokeLease", r#"{"lease": 1}"#, AnyWrite),
+    // Its key begins with `_locks/`.
+    ("distkv.v1.Coordination.Lock", r#"{"name": "a2V5", "ttl_ms": 100}"#, Admin),
     ("distkv.v1.Cluster.Describe", "{}", User),
     ("distkv.v1.Cluster.Routes", "{}", User),
     ("distkv.v1.Cluster.Plan", "{}", Admin),
@@ -81,6 +97,19 @@ const MESSAGES: &[(&str, &str, Needs)] = &[
     ("execute", r#"{"reserve": {"commit": {"checks": [{"key": {"key": "a2V5"}}]}}}"#, Read),
     ("execute", r#"{"reserve": {"commit": {"writes": [{"key": "a2V5"}]}}}"#, Write),
     ("execute", r#"{"participate": {}}"#, Node),
+    ("execute", r#"{"commit_expiring": {"writes": [{"key": "a2V5"}]}}"#, Write),
+    ("execute", r#"{"coordinate": {"acquire": {"key": "a2V5"}}}"#, ReadWrite),
+    ("execute", r#"{"coordinate": {"set_ttl": {"key": "a2V5"}}}"#, Write),
+    ("execute", r#"{"coordinate": {"read_ttls": {"keys": ["a2V5"]}}}"#, Read),
+    ("execute", r#"{"coordinate": {"read_ttls": {"keys": ["a2V5", "a2V6"]}}}"#, Admin),
+    ("execute", r#"{"coordinate": {"lease": {"renew": true}}}"#, AnyWrite),
+    ("execute", r#"{"coordinate": {"lease": {"attach": 0}}}"#, Node),
+    ("execute", r#"{"coordinate": {"lease": {"release": 0}}}"#, Node),
+    ("execute", r#"{"coordinate": {"lease": {"describe": true}}}"#, Node),
+    ("execute", r#"{"coordinate": {"subscribe": {"filter": {"key": "a2V5"}}}}"#, Read),
+    ("execute", r#"{"coordinate": {"subscribe": {"filter": {}}}}"#, Admin),
+    ("execute", r#"{"coordinate": {"poll": {"filters": [{"key": "a2V5"}]}}}"#, Read),
+    ("execute", r#"{"coordinate": {"poll": {"filters": [{"key": "a2V5"}, {}]}}}"#, Admin),
     ("route", "{}", User),
     ("describe", "{}", User),
     ("check", "{}", User),
@@ -168,6 +197,13 @@ async fn rpc(wire: &Wire, method: &MethodDescriptor, fields: &str) -> Option<Kin
         }
         Err(status) if status.code() == Code::Unauthenticated => Some(Kind::Unauthenticated),
         Err(status) if status.code() == Code::PermissionDenied => Some(Kind::PermissionDenied),
+        // The lease is unknown, or the lock is held.
+        Err(status)
+            if matches!(status.code(), Code::NotFound | Code::Aborted)
+                && path.contains("Coordination") =>
+        {
+            None
+        }
         Err(status) => panic!("{path}: {status}"),
     }
 }
@@ -184,6 +220,7 @@ impl Caller {
     fn expects(&self, needs: Needs) -> Option<Kind> {
         match needs {
             Nothing => None,
+            AnyWrite if self.may.contains(&Write) => None,
             ReadWrite => self.expects(Read).or(self.expects(Write)),
             _ => (!self.may.contains(&needs)).then_some(self.refusal),
         }
@@ -283,7 +320,11 @@ fn valid_credentials_allow_exactly_what_was_granted() {
     block_on(async {
         let callers: [(_, _, &[Needs]); _] = [
             ("an unknown user", cluster.ca.login("unknown"), &[]),
-            ("no permission", cluster.user("other", Permission::ReadWrite, "key2").await, &[User]),
+            (
+                "no permission",
+                cluster.user("other", Permission::ReadWrite, "key2").await,
+                &[User, AnyWrite],
+            ),
             ("a reader", cluster.user("reader", Permission::Read, "key").await, &[User, Read]),
             (
                 "an editor",

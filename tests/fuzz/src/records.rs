@@ -1,6 +1,7 @@
-//! Fuzzes the decoding of log entries and engine records.
+//! Fuzzes the decoding of log entries, engine records and watch cursors.
 
 use bytes::Bytes;
+use kvcore::client::rewrite_cursor;
 use kvcore::metadata::{Change, Decision, State};
 use kvcore::types::{Kind, Result};
 use kvcore::{partition, raft};
@@ -13,11 +14,19 @@ const METADATA: [Rewrite; 3] = [
     |bytes| State::decode(bytes)?.encode(),
 ];
 
+const CURSOR: [Rewrite; 1] = [|bytes| {
+    rewrite_cursor(bytes).map_err(|error| {
+        assert_eq!(error.kind(), Kind::InvalidArgument, "{error}");
+        error.into_kind(Kind::Corruption)
+    })
+}];
+
 /// A record that is read and written anew reads the same; what is none is `Corruption`, or `Unsupported` if it may be of
 /// a newer version. The first byte says which record it is.
 pub fn records(input: &[u8]) {
     let Some((which, bytes)) = input.split_first() else { return };
-    let all = [&METADATA[..], &raft::fuzzing::RECORDS, &partition::fuzzing::RECORDS].concat();
+    let all =
+        [&METADATA[..], &raft::fuzzing::RECORDS, &partition::fuzzing::RECORDS, &CURSOR].concat();
     let rewrite = all.get(usize::from(*which) % all.len()).unwrap();
     match rewrite(bytes) {
         Ok(written) => assert_eq!(rewrite(&written).unwrap(), written),

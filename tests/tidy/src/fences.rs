@@ -8,6 +8,7 @@ const UNSAFE: &[&str] = &[
     "bindings/c/src/handles.rs",
     "bindings/c/src/bytes.rs",
     "bindings/uniffi/src/direct.rs",
+    "examples/standalone/src/child.rs",
     "examples/standalone/src/malloc.rs",
     "kvcore/src/api/fork.rs",
     "python/src/buffer.rs",

@@ -61,20 +61,21 @@ impl Default for Hub {
 
 /// Watches that share polls. It ends with its last member.
 pub(super) struct Group {
-    /// Each member with the partitions that it concerns.
-    members: Mutex<Vec<(Arc<Buffer>, Range<u16>)>>,
+    /// The partitions that each member concerns.
+    partitions: Range<u16>,
+    members: Mutex<Vec<Arc<Buffer>>>,
     /// Changes when a member may want something that the polls in flight do not ask for.
     changed: watch::Sender<()>,
 }
 
 /// Ends the members if the group's task ends first, which happens when the client is closed.
-struct Running(Client, Arc<Group>, usize);
+struct Running(Client, Arc<Group>);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.background.hub.needed.fetch_sub(self.2, Ordering::Relaxed);
+        self.0.background.hub.needed.fetch_sub(self.1.partitions.len(), Ordering::Relaxed);
         let members = std::mem::take(&mut *self.1.members.lock());
-        for (buffer, _) in members {
+        for buffer in members {
             buffer.close(Error::new(Kind::Closed, "the watch's client or node is closed"));
         }
     }
@@ -88,7 +89,7 @@ impl Hub {
         buffer: &Arc<Buffer>,
         partitions: u16,
     ) -> Result<Arc<Group>> {
-        let member = (buffer.clone(), partitions_of(&buffer.filter, partitions));
+        let (member, partitions) = (buffer.clone(), partitions_of(&buffer.filter, partitions));
         let (mut groups, mut watches) = (self.groups.lock(), 0);
         groups.retain(|group| {
             let members = group.members.lock().len();
@@ -100,26 +101,29 @@ impl Hub {
                 "the client has too many open watches; close some, or watch a common prefix";
             return Err(Error::new(Kind::Overloaded, message).with("limit", limits::WATCHES));
         }
-        for group in groups.iter() {
+        for group in groups.iter().filter(|group| group.partitions == partitions) {
             let mut members = group.members.lock();
             if (1..limits::POLL_FILTERS).contains(&members.len())
-                && members.iter().map(|(it, _)| it.filter.key.len()).sum::<usize>() < GROUP_BYTES
+                && members.iter().map(|it| it.filter.key.len()).sum::<usize>() < GROUP_BYTES
             {
                 members.push(member);
                 group.replan();
                 return Ok(group.clone());
             }
         }
-        let group =
-            Arc::new(Group { members: Mutex::new(vec![member]), changed: watch::Sender::new(()) });
+        let group = Arc::new(Group {
+            partitions: partitions.clone(),
+            members: Mutex::new(vec![member]),
+            changed: watch::Sender::new(()),
+        });
         groups.push(group.clone());
         drop(groups);
-        self.needed.fetch_add(partitions.into(), Ordering::Relaxed);
-        let running = Running(client.clone(), group.clone(), partitions.into());
+        self.needed.fetch_add(partitions.len(), Ordering::Relaxed);
+        let running = Running(client.clone(), group.clone());
         let task = async move {
-            let Running(client, group, _) = &running;
-            let heads: Vec<_> = (0..partitions).map(|_| AtomicU64::new(0)).collect();
-            let pollers = (0..).zip(&heads).flat_map(|(partition, head)| {
+            let Running(client, group) = &running;
+            let heads: Vec<_> = partitions.clone().map(|_| AtomicU64::new(0)).collect();
+            let pollers = partitions.zip(&heads).flat_map(|(partition, head)| {
                 [true, false].map(|live| Poller { client, group, partition, head, live }.run())
             });
             // They all end together.
@@ -141,19 +145,17 @@ impl Group {
 
     pub(super) fn leave(&self, buffer: &Arc<Buffer>) {
         let mut members = self.members.lock();
-        members.retain(|(member, _)| !Arc::ptr_eq(member, buffer));
+        members.retain(|member| !Arc::ptr_eq(member, buffer));
         if members.is_empty() {
             self.replan();
         }
     }
 
-    /// The members that a partition concerns, each with its slot for it.
-    fn members_in(&self, partition: u16) -> Vec<(Arc<Buffer>, usize)> {
-        let members = self.members.lock();
-        let concerned = members.iter().filter(|(_, range)| range.contains(&partition));
-        concerned
-            .map(|(buffer, range)| (buffer.clone(), (partition - range.start).into()))
-            .collect()
+    /// The members, each with its slot for a partition.
+    fn members_in(&self, partition: u16) -> impl Iterator<Item = (Arc<Buffer>, usize)> + use<> {
+        let (members, slot) =
+            (self.members.lock().clone(), usize::from(partition - self.partitions.start));
+        members.into_iter().map(move |buffer| (buffer, slot))
     }
 }
 
@@ -311,7 +313,7 @@ impl Poller<'_> {
                 _ => Some(error.again()),
             };
             if let Some(error) = refused.filter(|error| !error.kind().retryable()) {
-                let members = self.group.members_in(self.partition).into_iter();
+                let members = self.group.members_in(self.partition);
                 members
                     .filter(|(it, _)| filter.contains(&it.filter))
                     .for_each(|(it, _)| it.fail(error.again()));

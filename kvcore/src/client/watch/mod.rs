@@ -24,7 +24,7 @@ use self::cursor::{Cursor, Origin};
 use self::hub::Group;
 pub(super) use self::hub::Hub;
 use super::operations::{Client, unexpected};
-use super::scan::{Query, Scan, behind, just_behind};
+use super::scan::{Pair, Query, Scan, behind, just_behind};
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, executed};
 use crate::types::watch::Filter;
@@ -135,14 +135,24 @@ impl Client {
         let Filter { exact, key } = &buffer.filter;
         let start =
             if after.is_empty() { key.clone() } else { just_behind(&after).max(key.clone()) };
-        let end = if *exact { Some(just_behind(key)) } else { behind(key) };
-        let mut more = end.as_ref().is_none_or(|end| start < *end);
-        let mut scan =
-            Scan::new(self.clone(), Query { start, end, timeout: TIMEOUT, ..Query::default() });
+        let mut more = if *exact { after.is_empty() } else { start.starts_with(key) };
+        let query = Query { start, end: behind(key), timeout: TIMEOUT, ..Query::default() };
+        let mut scan = Scan::new(self.clone(), query);
         while more {
-            match scan.next().await {
+            // A scan would depend on every partition.
+            let page = match exact {
+                true => self.get(key.clone(), Freshness::default(), TIMEOUT).await.map(|found| {
+                    Vec::from_iter(found.value.map(|(value, revision)| Pair {
+                        key: key.clone(),
+                        value,
+                        revision,
+                    }))
+                }),
+                false => scan.next().await,
+            };
+            match page {
                 Ok(pairs) => {
-                    more = !pairs.is_empty();
+                    more = !exact && !pairs.is_empty();
                     buffer.push_listed(pairs).await;
                 }
                 Err(error) => pause_after(error).await?,

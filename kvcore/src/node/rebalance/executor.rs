@@ -155,7 +155,7 @@ async fn advance(core: &Core, replica: &Arc<Replica>, step: Move) -> Result<()> 
             Error::new(Kind::Unavailable, "no other replica is ready to lead")
                 .with("partition", partition)
         })?;
-        group.hand_over(heir).await?;
+        replica.hand_over(heir).await?;
         let rest = Instant::now() + REST;
         while group.leads() && Instant::now() < rest {
             group.changed(STEP).await;
@@ -376,7 +376,7 @@ async fn hand_over_preferred(
         if !able.contains(&heir.id) {
             continue;
         }
-        if let Err(error) = replica.group().hand_over(heir.id).await {
+        if let Err(error) = replica.hand_over(heir.id).await {
             tracing::debug!(%partition, %error, "leadership transfer failed");
         }
     }

@@ -1,1 +1,320 @@
+use proptest::prelude::*;
+use proptest::test_runner::{Config, TestRng, TestRunner};
 
+use super::*;
+use crate::engine::{Engine, MemoryEngine};
+use crate::partition::ReadPools;
+use crate::partition::elapsed::Reading;
+use crate::partition::entry::Entry;
+use crate::partition::watch::apply::changes;
+use crate::raft::{Apply, Reply};
+use crate::types::coordination::LeaseStep;
+use crate::types::level::COORDINATION;
+use crate::types::transaction::{AttemptId, Step};
+use crate::types::watch::Filter;
+use crate::types::{Command, Mutation, PartitionId, SessionId};
+use crate::wal::Position;
+
+const HERE: PartitionId = PartitionId(1);
+const GROUP: GroupId = GroupId::Partition(HERE);
+const LEASE: LeaseId = LeaseId(9);
+
+struct Fixture {
+    engine: Arc<dyn Engine>,
+    partition: Partition,
+    batch: Batch,
+    index: u64,
+    seconds: u64,
+    /// The term in which stamps are made. Entries are logged in term 1.
+    stamped_in: u64,
+}
+
+impl Fixture {
+    fn new() -> Fixture {
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new(1 << 30));
+        let partition = Fixture::open(&engine);
+        Fixture { engine, partition, batch: Batch::default(), index: 0, seconds: 0, stamped_in: 1 }
+    }
+
+    fn open(engine: &Arc<dyn Engine>) -> Partition {
+        let mut partition = Partition::new(HERE, engine.clone(), 10, ReadPools::default().apply);
+        partition.load().unwrap();
+        partition
+    }
+
+    /// Applies an entry without writing its batch.
+    fn stage(&mut self, mutation: Mutation) -> Outcome {
+        self.index += 1;
+        let reading = Reading { clock: [1; 8], run: [1; 8], micros: self.seconds * 1_000_000 };
+        let stamp =
+            mutation.is_timed().then_some(Stamp { term: self.stamped_in, reading, since: None });
+        let (session, sequence) = (SessionId(1), self.index);
+        let command = Command {
+            session,
+            sequence,
+            lowest_unanswered: sequence,
+            not_after_ms: 1000,
+            mutation,
+        };
+        let entry = Entry { stamp, level: COORDINATION, time_ms: 1, commands: vec![command] };
+        let at = Position { term: 1, index: self.index };
+        match self.partition.apply(at, &entry.encode().unwrap(), &mut self.batch).unwrap() {
+            Reply::Outcomes(mut outcomes) => outcomes.pop().unwrap(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn write(&mut self) {
+        self.engine.write(&std::mem::take(&mut self.batch)).unwrap();
+        self.partition.written();
+    }
+
+    fn run(&mut self, mutation: Mutation) -> Outcome {
+        let outcome = self.stage(mutation);
+        self.write();
+        outcome
+    }
+
+    fn scan(&self, family: Family, range: std::ops::Range<Vec<u8>>) -> Vec<(Bytes, Bytes)> {
+        self.engine.view().unwrap().scan(family, range, false, usize::MAX, usize::MAX).unwrap()
+    }
+
+    fn has(&self, key: &str) -> bool {
+        self.engine.get(Family::Data, &keys::data(GROUP, key.as_bytes())).unwrap().is_some()
+    }
+
+    /// Whether the key survives an expiry at that time.
+    fn survives(&mut self, key: &'static str, seconds: u64) -> bool {
+        self.seconds = seconds;
+        self.run(expire(key, None));
+        self.has(key)
+    }
+
+    /// The expiry records and their index records.
+    fn records(&self) -> usize {
+        self.scan(Family::Meta, keys::expiry_range(GROUP).start..keys::lease_range(GROUP).start)
+            .len()
+    }
+
+    fn journal(&self) -> Vec<(String, bool)> {
+        let chunks = self.scan(Family::Meta, keys::journal_from(GROUP, 0));
+        let all = chunks.iter().flat_map(|(_, chunk)| changes(chunk).unwrap());
+        all.map(|it| (it.key.escape_ascii().to_string(), it.value.is_some())).collect()
+    }
+}
+
+fn after(seconds: u64) -> Expiry {
+    Expiry::After(Duration::from_secs(seconds))
+}
+
+fn part(key: &'static str, expiry: Expiry) -> Part {
+    let mut part = Part::new([], vec![Change::Put { key: key.into(), value: "v".into() }]);
+    part.expiries.set(0, expiry);
+    part.expiries.term = 1;
+    part
+}
+
+fn commit(part: Part) -> Mutation {
+    Mutation::Commit { part, votes: None, priority: None }
+}
+
+fn put(key: &'static str) -> Mutation {
+    Mutation::Put { key: key.into(), value: "v".into(), if_revision: None }
+}
+
+fn delete(key: &'static str) -> Mutation {
+    Mutation::Delete { key: key.into(), if_revision: None }
+}
+
+fn expire(key: &'static str, ended: Option<LeaseId>) -> Mutation {
+    Mutation::Coordinate(Coordination::Expire { keys: vec![key.into()], ended })
+}
+
+fn attempt(nonce: u64) -> AttemptId {
+    AttemptId { home: PartitionId(2), index: 0, nonce }
+}
+
+fn resolve(nonce: u64, commit: bool) -> Mutation {
+    Mutation::Complete { steps: vec![Step::Resolve { attempt: attempt(nonce), commit }] }
+}
+
+fn filter(prefix: &'static str) -> Filter {
+    Filter { exact: false, key: prefix.into() }
+}
+
+fn subscribe(prefix: &'static str, journal_bytes: u64) -> Mutation {
+    Mutation::Coordinate(Coordination::Subscribe { filter: filter(prefix), journal_bytes })
+}
+
+fn lease(step: LeaseStep) -> Mutation {
+    Mutation::Coordinate(Coordination::Lease(LEASE, step))
+}
+
+#[test]
+fn a_key_expires_after_its_ttl_and_leaves_no_record() {
+    let mut it = Fixture::new();
+    it.run(commit(part("k", after(10))));
+    assert!(it.survives("k", 10));
+    assert!(!it.survives("k", 11));
+    assert_eq!(it.records(), 0);
+}
+
+#[test]
+fn a_plain_put_clears_the_ttl() {
+    let mut it = Fixture::new();
+    it.run(commit(part("k", after(10))));
+    it.run(put("k"));
+    assert!(it.survives("k", 100));
+    assert_eq!(it.records(), 0);
+}
+
+#[test]
+fn a_renewal_outlasts_an_expiry_that_was_already_proposed() {
+    let mut it = Fixture::new();
+    it.run(commit(part("k", after(10))));
+    it.seconds = 11;
+    let (key, ttl) = ("k".into(), Some(Duration::from_secs(10)));
+    it.stage(Mutation::Coordinate(Coordination::SetTtl { key, ttl, if_revision: Some(1) }));
+    assert!(it.survives("k", 11));
+    assert!(!it.survives("k", 22));
+}
+
+#[test]
+fn overwrites_and_deletes_do_not_accumulate_records() {
+    let mut it = Fixture::new();
+    for nonce in 0..20 {
+        it.run(commit(part("k", Expiry::Lease(LEASE))));
+        it.run(Mutation::Prepare { attempt: attempt(nonce), part: part("k", after(1000)) });
+        it.run(resolve(nonce, nonce % 2 == 0));
+        assert_eq!(it.records(), 3);
+    }
+    it.run(delete("k"));
+    assert_eq!(it.records(), 0);
+}
+
+#[test]
+fn a_staged_ttl_counts_only_if_its_transaction_commits() {
+    for committed in [false, true] {
+        let mut it = Fixture::new();
+        it.run(commit(part("k", after(10))));
+        it.run(Mutation::Prepare { attempt: attempt(1), part: part("k", after(100)) });
+        assert!(it.survives("k", 50), "a locked key does not expire");
+        it.run(resolve(1, committed));
+        assert_eq!(it.survives("k", 50), committed);
+        assert!(!it.survives("k", 101));
+    }
+}
+
+#[test]
+fn a_stamp_or_a_lease_check_of_another_term_is_refused() {
+    let mut it = Fixture::new();
+    it.run(commit(part("k", after(10))));
+    it.stamped_in = 0;
+    assert!(it.survives("k", 100));
+    assert_eq!(it.run(commit(part("other", after(10)))), Outcome::Contended);
+    it.stamped_in = 1;
+    let mut checked_earlier = part("other", Expiry::Lease(LEASE));
+    checked_earlier.expiries.term = 0;
+    assert_eq!(it.run(commit(checked_earlier)), Outcome::Contended);
+}
+
+#[test]
+fn an_ended_lease_cannot_be_renewed_and_stays_until_it_is_forgotten() {
+    let (mut it, ttl) = (Fixture::new(), Duration::from_secs(10));
+    it.run(lease(LeaseStep::Grant(ttl)));
+    it.run(lease(LeaseStep::Attach(HERE)));
+    it.seconds = 11;
+    assert_eq!(it.run(lease(LeaseStep::Renew)), Outcome::Leased { ttl });
+    for step in [LeaseStep::Expire, LeaseStep::Forget] {
+        assert_eq!(it.run(lease(step)), Outcome::Leased { ttl });
+    }
+    it.seconds = 22;
+    for step in [LeaseStep::Expire, LeaseStep::Renew, LeaseStep::Attach(PartitionId(5))] {
+        assert_eq!(it.run(lease(step)).into_result().unwrap_err().kind(), Kind::NotFound);
+    }
+    assert_eq!(it.partition.expiry.leases.get(LEASE).unwrap().partitions, [HERE].into());
+    it.run(lease(LeaseStep::Forget));
+    assert_eq!(it.scan(Family::Meta, keys::lease_range(GROUP)), []);
+}
+
+#[test]
+fn the_journal_has_only_visible_changes_of_watched_keys() {
+    let mut it = Fixture::new();
+    it.run(subscribe("a", 1 << 20));
+    it.run(put("b"));
+    let set = |key: &'static str| Change::Put { key: key.into(), value: "v".into() };
+    it.run(Mutation::Batch { changes: vec![set("a1"), set("a2"), set("a1")] });
+    it.run(commit(Part::new([], vec![Change::Delete { key: "absent".into() }])));
+    it.run(Mutation::Prepare { attempt: attempt(1), part: part("aborted", after(1)) });
+    it.run(resolve(1, false));
+    it.run(commit(part("a3", after(1))));
+    it.survives("a3", 2);
+    let expected = [("a2", true), ("a1", true), ("a3", true), ("a3", false)];
+    assert_eq!(it.journal(), expected.map(|(key, put)| (key.to_owned(), put)));
+}
+
+#[test]
+fn the_journal_keeps_its_budget_and_is_removed_with_the_last_subscription() {
+    let mut it = Fixture::new();
+    it.run(subscribe("", 1000));
+    (0..100).for_each(|_| drop(it.run(put("k"))));
+    assert!((7..=9).contains(&it.journal().len()), "{}", it.journal().len());
+    it.run(Mutation::Coordinate(Coordination::Unsubscribe(vec![filter("")])));
+    it.run(put("k"));
+    assert_eq!(it.journal(), []);
+}
+
+fn mutation() -> impl Strategy<Value = Mutation> {
+    let key = prop::sample::select(&["a", "ab", "b"][..]);
+    let expiry =
+        prop::sample::select(vec![Expiry::Never, after(1), after(5), Expiry::Lease(LEASE)]);
+    (0..10, key, expiry, 0..3u64).prop_map(|(kind, key, expiry, number)| match kind {
+        0 => put(key),
+        1 => delete(key),
+        2 => commit(part(key, expiry)),
+        3 => Mutation::Prepare { attempt: attempt(number), part: part(key, expiry) },
+        4 => resolve(number, expiry != after(1)),
+        5 => expire(key, (number == 0).then_some(LEASE)),
+        6 => subscribe(key, 500),
+        7 => Mutation::Coordinate(Coordination::Unsubscribe(vec![filter(key)])),
+        8 => commit(Part::new([], vec![Change::Delete { key: key.into() }])),
+        _ => Mutation::Coordinate(Coordination::Acquire {
+            key: key.into(),
+            value: Bytes::new(),
+            ttl: Duration::from_secs(2),
+            wait: None,
+        }),
+    })
+}
+
+#[test]
+fn replicas_agree_however_they_batch_and_restart() {
+    let config = Config { cases: 200, failure_persistence: None, ..Config::default() };
+    let mut runner =
+        TestRunner::new_with_rng(config.clone(), TestRng::deterministic_rng(config.rng_algorithm));
+    let check = |mutations: Vec<Mutation>| {
+        let (mut batching, mut restarting) = (Fixture::new(), Fixture::new());
+        for (seconds, mut mutation) in (0..).zip(mutations) {
+            (batching.seconds, restarting.seconds) = (seconds, seconds);
+            // An attempt prepares at most once.
+            if let Mutation::Prepare { attempt, .. } = &mut mutation {
+                attempt.nonce += 3 * (seconds / 3);
+            }
+            if let Mutation::Complete { steps } = &mut mutation
+                && let Some(&Step::Resolve { commit, .. }) = steps.first()
+            {
+                *steps = (0..3 * (seconds / 3))
+                    .map(|nonce| Step::Resolve { attempt: attempt(nonce), commit })
+                    .collect();
+            }
+            prop_assert_eq!(batching.stage(mutation.clone()), restarting.run(mutation));
+            restarting.partition = Fixture::open(&restarting.engine);
+        }
+        batching.write();
+        for (family, range) in keys::stored(GROUP) {
+            prop_assert_eq!(batching.scan(family, range.clone()), restarting.scan(family, range));
+        }
+        Ok(())
+    };
+    runner.run(&prop::collection::vec(mutation(), 0..40), check).unwrap();
+}

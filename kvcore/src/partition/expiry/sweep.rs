@@ -22,15 +22,17 @@ use crate::partition::transactions::TURN_WAIT;
 use crate::types::coordination::Coordination;
 use crate::types::expiry::LeaseId;
 use crate::types::transaction::Access;
-use crate::types::{Error, Outcome, Result};
+use crate::types::{Error, Outcome, ReplicaId, Result};
 
 /// Keys, and their bytes, per command.
 const KEYS: usize = 1000;
 const KEY_BYTES: usize = 256 * 1024;
 /// A new leader ends no lease for this long, so that holders can find it and renew.
 const GRACE: Duration = Duration::from_secs(3);
-/// How long a command waits for transactions that have locked its keys, and how often a release looks again.
-const LOCK_WAIT: Duration = Duration::from_millis(20);
+/// How often the release of a lease looks again for writes and locks that are in its way.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The longest that a leadership transfer waits for the time to be logged.
+const TICK_TIMEOUT: Duration = Duration::from_millis(500);
 
 type Attachments = Arc<Mutex<BTreeSet<(LeaseId, u64)>>>;
 
@@ -111,6 +113,17 @@ impl Replica {
         Ok(())
     }
 
+    /// Transfers the leadership. It logs the time first, because the new leader may have started after the last stamp.
+    ///
+    /// # Errors
+    /// As [`Group::hand_over`](crate::raft::Group::hand_over).
+    pub async fn hand_over(&self, to: ReplicaId) -> Result<()> {
+        if self.has_deadlines() {
+            drop(tokio::time::timeout(TICK_TIMEOUT, self.tick()).await);
+        }
+        self.group().hand_over(to).await
+    }
+
     /// Deletes the keys whose TTL is over, and counts them in `expired`.
     ///
     /// # Errors
@@ -149,25 +162,41 @@ impl Replica {
                 self.index(range.clone(), KEYS).await?.into_iter().unzip();
             let Some(last) = index.last() else { return Ok(left) };
             range.start = [last.as_ref(), &[0]].concat();
-            let priority = self.new_priority();
-            let _release = self.reservations.release_on_drop(priority);
-            let writes = || keys.iter().map(|key| Access::Write(key));
-            if self.locks.blocks(writes()) {
-                // Otherwise a steady stream of transactions could keep a key locked for ever.
-                self.reserve(priority, writes().collect(), LOCK_WAIT, TURN_WAIT).await;
+            let skipped = self.expire(keys.clone(), ended, expired).await?;
+            if skipped {
+                // Without a reservation, a steady stream of transactions could keep a key locked for ever.
+                let locked = |key: &Bytes| self.locks.blocks([Access::Write(key)].into_iter());
+                let (locked, priority) =
+                    (Vec::from_iter(keys.into_iter().filter(locked)), self.new_priority());
+                let _release = self.reservations.release_on_drop(priority);
+                let footprint = locked.iter().map(|key| Access::Write(key)).collect();
+                if !locked.is_empty()
+                    && self.reserve(priority, footprint, TURN_WAIT, TURN_WAIT).await
+                {
+                    self.expire(locked, ended, expired).await?;
+                }
             }
-            let command = Coordination::Expire { keys: keys.clone(), ended };
-            let Outcome::Expired { deleted, skipped } =
-                self.submit(command).await?.into_result()?
-            else {
-                return Err(Error::internal("unexpected outcome of an expiry"));
-            };
-            expired.fetch_add(deleted.into(), Ordering::Relaxed);
-            keys.iter().for_each(|key| self.waiters.wake(key));
             if skipped && left.is_none() {
                 left = index.first().cloned();
             }
         }
+    }
+
+    /// Proposes one expiry. True if it skipped a key.
+    async fn expire(
+        &self,
+        keys: Vec<Bytes>,
+        ended: Option<LeaseId>,
+        expired: &AtomicU64,
+    ) -> Result<bool> {
+        let command = Coordination::Expire { keys: keys.clone(), ended };
+        let Outcome::Expired { deleted, skipped } = self.submit(command).await?.into_result()?
+        else {
+            return Err(Error::internal("unexpected outcome of an expiry"));
+        };
+        expired.fetch_add(deleted.into(), Ordering::Relaxed);
+        keys.iter().for_each(|key| self.waiters.wake(key));
+        Ok(skipped)
     }
 
     async fn index(&self, range: Range<Vec<u8>>, most: usize) -> Result<Vec<(Bytes, Bytes)>> {
@@ -191,6 +220,9 @@ impl Replica {
         let mut leading = self.sweeper.leading.lock();
         leading.take_if(|(seen, _)| *seen != term);
         let (_, since) = *leading.get_or_insert_with(|| (term, Instant::now()));
+        if self.leases() == 0 {
+            return Vec::new();
+        }
         let settled = since.elapsed() >= GRACE || self.group().leads_alone_in(term);
         self.sweeper.leases.overdue(if settled { self.sweeper.stamper.now() } else { 0 }, most)
     }
@@ -211,7 +243,7 @@ impl Replica {
         let term = self.term()?;
         let earlier = (lease, 0)..(lease, self.sweeper.serial.load(Ordering::SeqCst));
         while self.sweeper.attaching.lock().range(earlier.clone()).next().is_some() {
-            tokio::time::sleep(LOCK_WAIT).await;
+            tokio::time::sleep(PAUSE).await;
         }
         self.catch_up().await?;
         if self.term()? != term {
@@ -220,7 +252,7 @@ impl Replica {
         let group = self.group().tag().group;
         let all = keys::by_lease(group, [lease.0, 0])..keys::by_lease(group, [lease.0, u64::MAX]);
         while self.clear(all.clone(), Some(lease), expired).await?.is_some() {
-            tokio::time::sleep(LOCK_WAIT).await;
+            tokio::time::sleep(PAUSE).await;
         }
         Ok(())
     }

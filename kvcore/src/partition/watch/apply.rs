@@ -17,7 +17,7 @@ use crate::types::{GroupId, Outcome, Result, Revision};
 /// A chunk takes no further change above this size.
 const CHUNK_BYTES: usize = 32 * 1024;
 /// What a chunk counts besides its bytes.
-const CHUNK_OVERHEAD: u64 = 128;
+pub(super) const CHUNK_OVERHEAD: u64 = 128;
 
 /// The journal's counters.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub(in crate::partition) struct Header {
     /// Changes up to this position may have been trimmed.
     pub(super) floor: u64,
     /// The bytes that trimming keeps.
-    budget: u64,
+    pub(super) budget: u64,
 }
 
 impl Header {
@@ -83,7 +83,7 @@ impl Journal {
         }
     }
 
-    pub(in crate::partition) fn load(&mut self, view: &dyn View, revision: Revision) -> Result<()> {
+    pub(in crate::partition) fn load(&mut self, view: &dyn View) -> Result<()> {
         let group = self.group;
         *self = Journal::new(group, self.feed.clone());
         self.header = Header::read(view, group)?;
@@ -100,7 +100,7 @@ impl Journal {
             self.note_chunk(position, item.length);
             Ok(())
         })?;
-        self.feed.replace(subscriptions, self.header, revision);
+        self.feed.replace(subscriptions, self.header);
         Ok(())
     }
 
@@ -216,8 +216,8 @@ impl Journal {
     }
 
     /// Publishes the batch that has just been written.
-    pub(in crate::partition) fn written(&mut self, revision: Revision) {
+    pub(in crate::partition) fn written(&mut self) {
         let chunks = std::mem::take(&mut self.unwritten);
-        self.feed.publish(self.header, revision, self.bytes, chunks);
+        self.feed.publish(self.header, self.bytes, chunks);
     }
 }

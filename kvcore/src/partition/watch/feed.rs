@@ -11,8 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::apply::{Header, changes};
-use crate::types::Revision;
+use super::apply::{CHUNK_OVERHEAD, Header, changes};
 use crate::types::watch::{Filter, Filters};
 
 /// What a subscription counts besides its key.
@@ -27,9 +26,8 @@ pub(super) struct Shared {
     pub(super) subscriptions: Filters<Subscription>,
     /// Their total weight.
     pub(super) weight: usize,
-    /// The journal's header, the partition's revision and the journal's size, as last written.
+    /// The journal's header and size, as last written.
     pub(super) header: Header,
-    pub(super) revision: Revision,
     pub(super) bytes: u64,
     pub(super) waiting: BTreeMap<u64, Waiting>,
     pub(super) last_poll: u64,
@@ -58,6 +56,8 @@ pub(super) struct Waiting {
     pub(super) filters: Arc<Filters<()>>,
     /// The most that it takes, in bytes of chunks.
     pub(super) bytes: usize,
+    /// What the journal has grown by since it began to wait.
+    pub(super) passed: u64,
     /// Gets a position, and the chunks up to it that may matter.
     pub(super) wake: oneshot::Sender<(u64, Arc<[Bytes]>)>,
 }
@@ -96,39 +96,31 @@ impl Feed {
     }
 
     /// Replaces everything by what was loaded.
-    pub(super) fn replace(
-        &self,
-        mut subscriptions: Filters<Subscription>,
-        header: Header,
-        revision: Revision,
-    ) {
+    pub(super) fn replace(&self, mut subscriptions: Filters<Subscription>, header: Header) {
         let weight = subscriptions.iter_mut().map(|(filter, _)| weight(filter.key)).sum();
         let mut shared = self.lock();
         shared.end_polls();
         let last_poll = shared.last_poll;
-        *shared =
-            Shared { subscriptions, weight, header, revision, last_poll, ..Shared::default() };
+        *shared = Shared { subscriptions, weight, header, last_poll, ..Shared::default() };
     }
 
     /// Publishes a written batch, and hands its chunks to the polls that wait for one of its keys.
-    pub(super) fn publish(
-        &self,
-        header: Header,
-        revision: Revision,
-        bytes: u64,
-        chunks: Vec<Bytes>,
-    ) {
+    pub(super) fn publish(&self, header: Header, bytes: u64, chunks: Vec<Bytes>) {
         let mut shared = self.lock();
         let before = std::mem::replace(&mut shared.header, header).position;
-        (shared.revision, shared.bytes) = (revision, bytes);
+        shared.bytes = bytes;
         if chunks.is_empty() || shared.waiting.is_empty() {
             return;
         }
         let (size, chunks) =
             (chunks.iter().map(Bytes::len).sum::<usize>(), Arc::<[_]>::from(chunks));
         let all: Vec<_> = chunks.iter().flat_map(|chunk| changes(chunk)).flatten().collect();
+        let grown = size as u64 + CHUNK_OVERHEAD * chunks.len() as u64;
         let concerned = |_: &u64, waiting: &mut Waiting| {
-            all.iter().any(|change| waiting.filters.matches(change.key))
+            // Its client must learn of the new position well before the old one is trimmed: this poll may be lost.
+            waiting.passed += grown;
+            waiting.passed > header.budget / 4
+                || all.iter().any(|change| waiting.filters.matches(change.key))
         };
         let woken: Vec<_> = shared.waiting.extract_if(.., concerned).collect();
         drop(shared);

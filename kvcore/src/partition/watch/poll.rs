@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::apply::{Header, changes};
 use super::feed::{Feed, Shared, Waiting, weight};
 use crate::engine::{Family, Measure, keys};
-use crate::partition::records;
 use crate::partition::replica::Replica;
+use crate::partition::{apply, records};
 use crate::types::coordination::Coordination;
 use crate::types::watch::{Filter, Filters, Journaled};
 use crate::types::{Error, Kind, Result, Revision, limits};
@@ -67,19 +67,6 @@ impl Shared {
         (0..).zip(oldest).filter(|(_, oldest)| *oldest > after).collect()
     }
 
-    /// The current point, if the filter's subscription has been written and is not being ended.
-    fn subscribed(&mut self, filter: &Filter) -> Option<Subscribed> {
-        let Header { position, floor, .. } = self.header;
-        let subscription = self.subscriptions.get_mut(filter)?;
-        subscription.used = Some((Instant::now(), position));
-        let oldest = subscription.start.max(floor);
-        (oldest <= position && !subscription.ending).then_some(Subscribed {
-            position,
-            revision: self.revision,
-            oldest,
-        })
-    }
-
     /// Selects the unused subscriptions that were last used before a position, least recently used first.
     fn select_unused(&mut self, before: u64) -> Vec<Filter> {
         let mut unused: Vec<_> = (self.subscriptions.iter_mut())
@@ -122,7 +109,7 @@ impl Replica {
         admit: impl FnOnce() -> Result<()>,
     ) -> Result<Subscribed> {
         self.catch_up().await?;
-        if let Some(subscribed) = self.feed.lock().subscribed(filter) {
+        if let Some(subscribed) = self.subscribed(filter).await? {
             return Ok(subscribed);
         }
         admit()?;
@@ -137,11 +124,31 @@ impl Replica {
         }
         let subscribe = Coordination::Subscribe { filter: filter.copied(), journal_bytes };
         self.submit(subscribe).await?.into_result()?;
-        let mut shared = self.feed.lock();
-        shared.subscriptions.get_mut(filter).into_iter().for_each(|it| it.ending = false);
-        shared.subscribed(filter).ok_or_else(|| {
+        self.feed.lock().subscriptions.get_mut(filter).into_iter().for_each(|it| it.ending = false);
+        self.subscribed(filter).await?.ok_or_else(|| {
             Error::new(Kind::Unavailable, "the subscription was ended at the same time; retry")
         })
+    }
+
+    /// The point that reads have reached, if the filter's subscription is active there and is not being ended.
+    async fn subscribed(&self, filter: &Filter) -> Result<Option<Subscribed>> {
+        let (group, view) = (self.group().tag().group, self.group().look(|| self.engine.view())?);
+        let read = self.readers.read(move || {
+            Ok((
+                Header::read(view.as_ref(), group)?,
+                apply::Header::read(view.as_ref(), group)?.revision,
+            ))
+        });
+        let (Header { position, floor, .. }, revision) = self.sound(read.await)?;
+        let mut shared = self.feed.lock();
+        let Some(subscription) = shared.subscriptions.get_mut(filter) else { return Ok(None) };
+        subscription.used = Some((Instant::now(), position));
+        let oldest = subscription.start.max(floor);
+        Ok((oldest <= position && !subscription.ending).then_some(Subscribed {
+            position,
+            revision,
+            oldest,
+        }))
     }
 
     async fn unsubscribe(&self, filters: Vec<Filter>) -> Result<()> {
@@ -207,7 +214,9 @@ impl Replica {
                 {
                     shared.last_poll += 1;
                     let id = shared.last_poll;
-                    shared.waiting.insert(id, Waiting { filters: set.clone(), bytes, wake });
+                    shared
+                        .waiting
+                        .insert(id, Waiting { filters: set.clone(), bytes, passed: 0, wake });
                     break Registered(&self.feed, id);
                 }
             }

@@ -31,8 +31,8 @@ use crate::rpc::message::peer_server::{Peer, PeerServer};
 use crate::rpc::message::{DESCRIPTORS, Packet};
 use crate::types::{Error, Kind, Result, limits};
 
-/// Plain calls that one connection may have under way. A link is one, for all its life.
-const STREAMS: u32 = 256;
+/// Plain calls that one connection may have under way. A link or a watch is one, for all its life.
+const STREAMS: u32 = 4096;
 /// Headers of a request, in bytes.
 const HEADERS: u32 = 16 * 1024;
 /// A question about health or about what there is to be called, in bytes.

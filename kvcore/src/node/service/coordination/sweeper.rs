@@ -68,6 +68,8 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 fn due(replica: &Replica) -> Vec<Job> {
+    // First, because it also notes when a term has begun.
+    let leases = replica.overdue_leases(LEASES).into_iter().map(Job::Lease);
     let (subscriptions, polls, _) = replica.watch_counts();
     if subscriptions == 0 && !replica.has_deadlines() {
         return Vec::new();
@@ -80,7 +82,6 @@ fn due(replica: &Replica) -> Vec<Job> {
     }
     let keys = replica.expiry_is_due().then_some(Job::Keys);
     let subscriptions = replica.subscriptions_are_due().then_some(Job::Subscriptions);
-    let leases = replica.overdue_leases(LEASES).into_iter().map(Job::Lease);
     keys.into_iter().chain(subscriptions).chain(leases).collect()
 }
 

@@ -1,0 +1,260 @@
+//! TTLs, leases and locks on in-process nodes.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use kvcore::api::{
+    Bytes, CallOptions, Change, Client, Error, Expiry, Kind, Node, NodeConfig, NodeOptions, Result,
+    WatchOptions,
+};
+
+use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
+use crate::secure::long;
+use crate::watches::{next, open, thin};
+
+const SHORT: Duration = Duration::from_millis(300);
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn put_with(client: &Client, key: impl Into<Bytes>, expiry: Expiry) -> Result<u64> {
+    client.put_with(key.into(), "v".into(), expiry, None, long()).wait()
+}
+
+fn count(client: &Client, prefix: &'static str) -> u64 {
+    client.count(prefix.into(), long()).wait().unwrap()
+}
+
+fn total(cluster: &Cluster, series: &str) -> u64 {
+    (0..3).map(|node| metric(cluster.node(node), series)).sum()
+}
+
+#[test]
+fn keys_of_a_transaction_expire_after_their_ttl_with_events() {
+    let cluster = Cluster::start(3, 8, false);
+    let client = thin(&cluster);
+    let (watch, begun) = (open(&client, WatchOptions::prefix("")), Instant::now());
+    let write = |n| {
+        let expiry = if n < 3000 { Expiry::After(SHORT) } else { Expiry::Never };
+        (Change::Put { key: format!("{n}").into(), value: Bytes::new() }, expiry)
+    };
+    client.commit_with(Vec::new(), (0..3010).map(write).collect(), None, long()).wait().unwrap();
+    let deletes = (0..6010).filter(|_| next(&watch).value.is_none());
+    assert_eq!(deletes.inspect(|_| assert!(begun.elapsed() >= SHORT)).count(), 3000);
+    assert_eq!(count(&client, ""), 10);
+    eventually("the metric counts them", || total(&cluster, "keys_expired_total") == 3000);
+    cluster.close();
+}
+
+#[test]
+fn a_store_that_is_reopened_has_expired_what_became_due_while_it_was_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || {
+        Node::start(NodeConfig { data_dir: Some(dir.path().into()), ..NodeConfig::default() })
+            .wait()
+            .unwrap()
+    };
+    let (node, ttl) = (start(), Duration::from_secs(2));
+    let client = node.client().unwrap();
+    put_with(&client, "later", Expiry::After(HOUR)).unwrap();
+    let lease = client.lease(ttl, long()).wait().unwrap();
+    put_with(&client, "leased", Expiry::Lease(lease.id())).unwrap();
+    put_with(&client, "soon", Expiry::After(ttl)).unwrap();
+    node.close().unwrap();
+    let closed = Instant::now();
+    assert!(lease.is_lost());
+    eventually("the TTL is over", || closed.elapsed() > ttl);
+    let node = start();
+    let client = node.client().unwrap();
+    assert_eq!((get(&client, "soon").unwrap(), get(&client, "leased").unwrap()), (None, None));
+    assert!(
+        client.ttl("later".into(), long()).wait().unwrap().unwrap().remaining.unwrap()
+            <= HOUR - ttl
+    );
+    node.close().unwrap();
+}
+
+#[test]
+fn no_key_outlasts_a_revoke_that_races_with_puts_and_transactions() {
+    let cluster = Cluster::start(3, 8, false);
+    let client = thin(&cluster);
+    for _ in 0..5 {
+        let (lease, written) = (client.lease(HOUR, long()).wait().unwrap(), AtomicU64::new(0));
+        let expiry = Expiry::Lease(lease.id());
+        std::thread::scope(|scope| {
+            for keys in [1, 1, 3, 3] {
+                let (client, written) = (&client, &written);
+                scope.spawn(move || {
+                    let error = loop {
+                        let key =
+                            || format!("k/{}", written.fetch_add(1, Ordering::Relaxed)).into();
+                        let writes = (0..keys)
+                            .map(|_| (Change::Put { key: key(), value: Bytes::new() }, expiry));
+                        if let Err(error) =
+                            client.commit_with(Vec::new(), writes.collect(), None, long()).wait()
+                        {
+                            break error;
+                        }
+                    };
+                    // After a retry the client cannot tell that nothing was applied.
+                    assert!(matches!(error.kind(), Kind::NotFound | Kind::Timeout), "{error}");
+                });
+            }
+            eventually("keys are written", || written.load(Ordering::Relaxed) > 40);
+            lease.revoke().wait().unwrap();
+            assert_eq!(count(&client, "k/"), 0);
+        });
+        assert_eq!(count(&client, "k/"), 0);
+    }
+    eventually("no lease remains", || total(&cluster, "leases") == 0);
+    cluster.close();
+}
+
+#[test]
+fn a_lease_ends_when_it_is_dropped_or_no_longer_renewed() {
+    let cluster = Cluster::start(3, 4, false);
+    let (client, other) = (thin(&cluster), thin(&cluster));
+    let dropped = client.lease(HOUR, long()).wait().unwrap();
+    put_with(&client, "dropped", Expiry::Lease(dropped.id())).unwrap();
+    drop(dropped);
+    eventually("its key is gone", || count(&other, "") == 0);
+    let lease = client.lease(Duration::from_secs(3), long()).wait().unwrap();
+    for n in 0..8 {
+        put_with(&other, format!("{n}"), Expiry::Lease(lease.id())).unwrap();
+    }
+    let lost = lease.lost();
+    client.close();
+    lost.wait_for(PATIENCE).unwrap().unwrap();
+    eventually("its keys are gone", || count(&other, "") == 0);
+    assert_eq!(
+        put_with(&other, "late", Expiry::Lease(lease.id())).unwrap_err().kind(),
+        Kind::NotFound
+    );
+    cluster.close();
+}
+
+#[test]
+fn a_renewed_lease_survives_an_outage_longer_than_its_ttl() {
+    let mut cluster = Cluster::start(3, 2, true);
+    let (client, ttl) = (thin(&cluster), Duration::from_secs(2));
+    let lease = client.lease(ttl, long()).wait().unwrap();
+    put_with(&client, "k", Expiry::Lease(lease.id())).unwrap();
+    (0..2).for_each(|node| cluster.stop(node));
+    lease.lost().wait_for(PATIENCE).unwrap().unwrap();
+    (0..2).for_each(|node| cluster.restart(node));
+    eventually("it is renewed again", || {
+        !client.ttl("k".into(), long()).wait().unwrap().unwrap().remaining.unwrap().is_zero()
+    });
+    cluster.close();
+}
+
+#[test]
+fn contenders_hold_a_lock_one_at_a_time_with_growing_tokens() {
+    let cluster = Cluster::start(3, 4, true);
+    let (done, held, last) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));
+    let turns = [const { AtomicU64::new(0) }; 6];
+    std::thread::scope(|scope| {
+        let _end = End(&done);
+        for (number, turns) in turns.iter().enumerate() {
+            let client = if number < 3 { cluster.client(number) } else { thin(&cluster) };
+            let (done, held, last) = (&done, &held, &last);
+            scope.spawn(move || {
+                while !done.load(Ordering::Relaxed) {
+                    let lock = client.lock("name".into(), HOUR, None).wait().unwrap();
+                    assert!(!held.swap(true, Ordering::SeqCst));
+                    assert!(last.swap(lock.token(), Ordering::SeqCst) < lock.token());
+                    client
+                        .put_with("k".into(), "".into(), Expiry::Never, Some(lock.fence()), long())
+                        .wait()
+                        .unwrap();
+                    held.store(false, Ordering::SeqCst);
+                    assert!(lock.release().wait().unwrap());
+                    turns.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        eventually("each has had ten turns", || {
+            turns.iter().all(|it| it.load(Ordering::Relaxed) >= 10)
+        });
+    });
+    cluster.close();
+}
+
+#[test]
+fn a_lost_lock_fences_its_writes_and_transactions_without_a_retry() {
+    let cluster = Cluster::start(1, 8, false);
+    let (client, other) = (cluster.client(0), cluster.client(0));
+    let lock = other.lock("name".into(), SHORT, None).wait().unwrap();
+    other.close();
+    let next = client.lock("name".into(), HOUR, Some(PATIENCE)).wait().unwrap();
+    assert!(lock.is_lost() && next.token() > lock.token());
+    let mut runs = 0;
+    let fenced = client.transact::<_, Error>(
+        |tx| {
+            runs += 1;
+            tx.get("k".into()).wait()?;
+            tx.fence(lock.fence())?;
+            tx.put("k".into(), "".into())
+        },
+        long(),
+    );
+    let options = CallOptions { if_absent: true, ..long() };
+    let put = client.put_with("k".into(), "".into(), Expiry::Never, Some(lock.fence()), options);
+    for error in [fenced.unwrap_err(), put.wait().unwrap_err()] {
+        assert_eq!(
+            (error.kind(), error.revision(), error.failed_check()),
+            (Kind::Conflict, None, None)
+        );
+    }
+    assert_eq!((runs, get(&client, "k").unwrap()), (1, None));
+    cluster.close();
+}
+
+#[test]
+fn a_cancelled_waiter_does_not_keep_the_lock() {
+    let cluster = Cluster::start(1, 1, false);
+    let client = cluster.client(0);
+    let lock = client.lock("name".into(), HOUR, None).wait().unwrap();
+    let waiter = client.lock("name".into(), HOUR, None);
+    eventually("it waits", || metric(cluster.node(0), "lock_waiters") == 1);
+    waiter.cancel();
+    assert_eq!(waiter.wait().unwrap_err().kind(), Kind::Cancelled);
+    lock.release().wait().unwrap();
+    client.lock("name".into(), HOUR, Some(PATIENCE)).wait().unwrap();
+    cluster.close();
+}
+
+#[test]
+fn a_lock_that_is_dropped_with_its_client_is_released() {
+    let cluster = Cluster::start(1, 1, false);
+    let name = || Bytes::from("name");
+    drop(thin(&cluster).lock(name(), HOUR, None).wait().unwrap());
+    cluster.client(0).lock(name(), HOUR, Some(PATIENCE)).wait().unwrap();
+    cluster.close();
+}
+
+#[test]
+fn coordination_is_refused_until_the_upgrade_is_finalized() {
+    let mut options = NodeOptions::default();
+    options.feature_level = Some(3);
+    let node = Node::start_with(options).wait().unwrap();
+    let client = node.client().unwrap();
+    put(&client, "k", "").unwrap();
+    let all = || {
+        [
+            put_with(&client, "k", Expiry::After(HOUR)).map(drop),
+            client.set_ttl("k".into(), None, long()).wait().map(drop),
+            client.ttl("k".into(), long()).wait().map(drop),
+            client.lease(HOUR, long()).wait().map(drop),
+            client.lock("name".into(), HOUR, None).wait().map(drop),
+            client.watch(WatchOptions::key("k")).wait().map(drop),
+        ]
+    };
+    for error in all().map(Result::unwrap_err) {
+        assert!(
+            error.kind() == Kind::Unsupported && error.message().contains("level 4"),
+            "{error}"
+        );
+    }
+    client.finalize_upgrade(long()).wait().unwrap();
+    all().into_iter().for_each(Result::unwrap);
+    node.close().unwrap();
+}

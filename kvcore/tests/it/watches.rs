@@ -1,0 +1,232 @@
+//! Watches on in-process nodes: completeness across restarts, the initial listing, cursors, slow watchers, permissions.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kvcore::api::{
+    AccessChange, Bytes, Client, ClientOptions, Event, Kind, Node, NodeConfig, Permission, Watch,
+    WatchOptions,
+};
+
+use crate::cluster::{Cluster, End, PATIENCE, eventually, metric, put};
+use crate::secure::{Secure, block_on, long};
+
+pub fn open(client: &Client, mut options: WatchOptions) -> Watch {
+    options.timeout = Some(PATIENCE);
+    client.watch(options).wait().unwrap()
+}
+
+pub fn next(watch: &Watch) -> Event {
+    watch.recv_timeout(PATIENCE).unwrap().expect("no event arrived")
+}
+
+pub fn thin(cluster: &Cluster) -> Client {
+    let options = ClientOptions { timeout: PATIENCE, ..ClientOptions::default() };
+    Client::connect(&cluster.endpoints(), options).wait().unwrap()
+}
+
+fn resumed(mut options: WatchOptions, cursor: String) -> WatchOptions {
+    options.cursor = Some(cursor);
+    options
+}
+
+fn listing(prefix: &'static str) -> WatchOptions {
+    let mut options = WatchOptions::prefix(prefix);
+    (options.initial, options.mark_synced) = (true, true);
+    options
+}
+
+/// A node in memory with one partition, whose journal keeps 8 MiB.
+fn small_journal() -> Node {
+    let mut config = NodeConfig::default();
+    (config.founding.partitions, config.storage.memory_limit) = (Some(1), 64 << 20);
+    Node::start(config).wait().unwrap()
+}
+
+#[test]
+fn every_change_arrives_once_and_in_order_while_nodes_restart() {
+    let mut cluster = Cluster::start(3, 4, true);
+    let (client, done) = (thin(&cluster), AtomicBool::new(false));
+    let watch = open(&client, WatchOptions::prefix("n/"));
+    let written = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let rounds = (0..).take_while(|_| !done.load(Ordering::Relaxed));
+            rounds
+                .map(|round| {
+                    client.increment(format!("n/{}", round % 8).into(), 1, long()).wait().unwrap()
+                })
+                .count()
+        });
+        let end = End(&done);
+        for node in 0..3 {
+            cluster.stop(node);
+            cluster.restart(node);
+            cluster.settle();
+        }
+        drop(end);
+        writer.join().unwrap()
+    });
+    let mut counts = BTreeMap::<Bytes, u64>::new();
+    for Event { key, value, .. } in (0..written).map(|_| next(&watch)) {
+        let count = counts.entry(key).or_default();
+        *count += 1;
+        assert_eq!(value.unwrap(), count.to_string());
+    }
+    put(&client, "n/last", "").unwrap();
+    assert_eq!(next(&watch).key, "n/last");
+    cluster.close();
+}
+
+#[test]
+fn a_listing_that_is_resumed_at_every_event_misses_and_repeats_nothing() {
+    let cluster = Cluster::start(1, 4, false);
+    let client = cluster.client(0);
+    let key = |number: u32| format!("k/{:02}", number % 30);
+    let mut expected: BTreeMap<_, _> =
+        (0..30).map(|n| (key(n), put(&client, &key(n), "").unwrap())).collect();
+    let (mut watch, mut seen) = (open(&client, listing("k/")), BTreeMap::new());
+    for round in 0.. {
+        // Keys both behind and ahead of the listing change meanwhile.
+        if round < 15 {
+            expected.insert(key(round * 7), put(&client, &key(round * 7), "").unwrap());
+        }
+        let event = next(&watch);
+        if event.synced {
+            break;
+        }
+        let earlier = seen.insert(String::from_utf8(event.key.to_vec()).unwrap(), event.revision);
+        assert!(earlier < Some(event.revision));
+        watch = open(&client, resumed(listing("k/"), event.cursor()));
+    }
+    assert_eq!(seen, expected);
+    cluster.close();
+}
+
+#[test]
+fn a_watcher_that_does_not_read_delays_nobody_and_is_told_of_its_loss() {
+    let node = small_journal();
+    let client = node.client().unwrap();
+    let (slow, fast) =
+        (open(&client, WatchOptions::key("k")), open(&client, WatchOptions::key("k")));
+    let (first, value) = (slow.cursor(), Bytes::from(vec![0; 256 << 10]));
+    for _ in 0..64 {
+        let revision = client.put("k".into(), value.clone(), long()).wait().unwrap();
+        assert_eq!(next(&fast).revision, revision);
+    }
+    assert!(metric(&node, "watch_journal_bytes") < 9 << 20);
+    let mut buffered = 0;
+    let error = loop {
+        match slow.recv_timeout(PATIENCE) {
+            Ok(event) => {
+                buffered += 1;
+                assert_eq!(event.unwrap().revision, buffered);
+            }
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(buffered, 4, "1 MiB of consecutive events");
+    assert!(error.kind() == Kind::NotFound && error.message().contains("history"), "{error}");
+    let error = client.watch(resumed(WatchOptions::key("k"), first)).wait().unwrap_err();
+    assert_eq!(error.kind(), Kind::NotFound);
+    node.close().unwrap();
+}
+
+#[test]
+fn a_watcher_that_fell_behind_catches_up_and_goes_on() {
+    let node = small_journal();
+    let client = node.client().unwrap();
+    let (slow, fast) =
+        (open(&client, WatchOptions::key("k")), open(&client, WatchOptions::prefix("")));
+    let write = || client.put("k".into(), vec![0; 64 << 10].into(), long()).wait().unwrap();
+    for count in [64, 1, 1] {
+        let revisions: Vec<_> = (0..count).map(|_| write()).collect();
+        for watch in [&fast, &slow] {
+            assert_eq!((0..count).map(|_| next(watch).revision).collect::<Vec<_>>(), revisions);
+        }
+    }
+    node.close().unwrap();
+}
+
+#[test]
+fn many_watches_share_few_polls_and_each_gets_its_own_events() {
+    let cluster = Cluster::start(1, 2, false);
+    let client = thin(&cluster);
+    let watches: Vec<_> =
+        (0..600).map(|n| open(&client, WatchOptions::prefix(format!("{n}/")))).collect();
+    eventually("three groups poll two partitions", || metric(cluster.node(0), "watch_polls") == 6);
+    let pairs = (0..600).map(|n| (format!("{n}/key").into(), Bytes::new()));
+    client.put_many(pairs.collect(), long()).wait().unwrap();
+    for (n, watch) in watches.iter().enumerate() {
+        assert_eq!(next(watch).key, format!("{n}/key"));
+        assert!(watch.try_next().unwrap().is_none());
+    }
+    drop(watches);
+    eventually("the polls end", || metric(cluster.node(0), "watch_polls") == 0);
+    cluster.close();
+}
+
+#[test]
+fn an_idle_watch_keeps_up_with_a_journal_that_others_fill() {
+    let node = small_journal();
+    let (client, other) = (node.client().unwrap(), node.client().unwrap());
+    let (idle, busy) =
+        (open(&client, WatchOptions::key("idle")), open(&other, WatchOptions::key("busy")));
+    for _ in 0..64 {
+        other.put("busy".into(), vec![0; 256 << 10].into(), long()).wait().unwrap();
+        next(&busy);
+    }
+    // This replaces the poll that has been waiting.
+    let _second = open(&client, WatchOptions::key("second"));
+    put(&client, "idle", "").unwrap();
+    assert_eq!(next(&idle).key, "idle");
+    node.close().unwrap();
+}
+
+#[test]
+fn a_cursor_of_another_cluster_is_refused() {
+    let (one, other) = (small_journal(), small_journal());
+    let cursor = open(&one.client().unwrap(), WatchOptions::key("k")).cursor();
+    let error =
+        other.client().unwrap().watch(resumed(WatchOptions::key("k"), cursor)).wait().unwrap_err();
+    assert!(
+        error.kind() == Kind::InvalidArgument && error.message().contains("another cluster"),
+        "{error}"
+    );
+}
+
+#[test]
+fn closing_the_watch_the_client_or_the_node_wakes_a_waiter() {
+    for what in 0..3 {
+        let node = small_journal();
+        let client = node.client().unwrap();
+        let watch = open(&client, WatchOptions::key("k"));
+        let ready = watch.ready();
+        match what {
+            0 => watch.close(),
+            1 => client.close(),
+            _ => node.close().unwrap(),
+        }
+        ready.wait_for(PATIENCE).unwrap().unwrap();
+        assert_eq!(watch.try_next().unwrap_err().kind(), Kind::Closed);
+    }
+}
+
+#[test]
+fn revoking_a_permission_ends_only_the_watches_that_needed_it() {
+    let cluster = Secure::start(1);
+    let client = block_on(async {
+        cluster.user("reader", Permission::Read, "a/").await;
+        let (role, prefix, permission) = ("reader".into(), "b/".into(), Permission::Read);
+        cluster.change(AccessChange::GrantPrefix { role, prefix, permission }).await;
+        cluster.client(&cluster.nodes[0].address(), "reader").await.unwrap()
+    });
+    let (kept, revoked) =
+        (open(&client, WatchOptions::prefix("a/")), open(&client, WatchOptions::prefix("b/")));
+    block_on(
+        cluster.change(AccessChange::RevokePrefix { role: "reader".into(), prefix: "b/".into() }),
+    );
+    put(&cluster.admin(), "b/secret", "").unwrap();
+    put(&cluster.admin(), "a/public", "").unwrap();
+    assert_eq!(revoked.recv_timeout(PATIENCE).unwrap_err().kind(), Kind::PermissionDenied);
+    assert_eq!(next(&kept).key, "a/public");
+}
