@@ -1,22 +1,36 @@
 //! The script operations `commit`, `transact` and `increment`.
 
 use std::cell::{Cell, RefCell};
+use std::time::Duration;
 
-use kvcore::api::{self, CallOptions, Client, ScanOptions, Transaction};
+use kvcore::api::{self, CallOptions, Client, Expiry, ScanOptions, Transaction};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::call::{Call, Outcome, value};
+use crate::coordination::Handles;
 use crate::value::{Data, shown};
-use crate::verb::{Change, changed, within};
+use crate::verb::{changed, within};
 
 /// The operations of a client that need feature level 3.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "call", content = "with", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Atomic {
-    Commit { checks: Vec<Tagged<Check>>, writes: Vec<Change>, timeout_ms: Option<u64> },
-    Transact { body: Vec<Tagged<Action>>, timeout_ms: Option<u64> },
-    Increment { key: Data, by: Option<i64>, timeout_ms: Option<u64> },
+    Commit {
+        checks: Vec<Tagged<Check>>,
+        writes: Vec<Tagged<Write>>,
+        fence: Option<String>,
+        timeout_ms: Option<u64>,
+    },
+    Transact {
+        body: Vec<Tagged<Action>>,
+        timeout_ms: Option<u64>,
+    },
+    Increment {
+        key: Data,
+        by: Option<i64>,
+        timeout_ms: Option<u64>,
+    },
 }
 
 /// An enum variant written as a list: its name, then its fields.
@@ -45,6 +59,32 @@ pub enum Check {
     Prefix(Data),
 }
 
+/// One write of a commit.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Write {
+    Put(Data, Data),
+    PutTtl(Data, Data, u64),
+    PutLease(Data, Data, String),
+    Delete(Data),
+}
+
+impl Write {
+    fn resolve(self, handles: &Handles) -> api::Result<(api::Change, Expiry)> {
+        let put = |key: Data, value: Data| api::Change::Put { key: key.0, value: value.0 };
+        Ok(match self {
+            Write::Put(key, value) => (put(key, value), Expiry::Never),
+            Write::PutTtl(key, value, ms) => {
+                (put(key, value), Expiry::After(Duration::from_millis(ms)))
+            }
+            Write::PutLease(key, value, lease) => {
+                (put(key, value), Expiry::Lease(handles.lease(&lease)?.id()))
+            }
+            Write::Delete(key) => (api::Change::Delete { key: key.0 }, Expiry::Never),
+        })
+    }
+}
+
 /// One action of a transaction's function.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -54,6 +94,9 @@ pub enum Action {
     Scan(Range),
     Put(Data, Data),
     Delete(Data),
+    PutTtl(Data, Data, u64),
+    PutLease(Data, Data, String),
+    Fence(String),
     Interfere(Data, Data),
     Raise,
 }
@@ -84,28 +127,33 @@ impl From<api::Error> for Failure {
 
 impl Atomic {
     /// Begins the call.
-    pub fn begin(self, client: &Client) -> Call {
-        match self {
-            Atomic::Commit { checks, writes, timeout_ms } => {
+    ///
+    /// # Errors
+    /// `Internal` for an unknown handle.
+    pub fn begin(self, client: &Client, handles: &Handles) -> api::Result<Call> {
+        Ok(match self {
+            Atomic::Commit { checks, writes, fence, timeout_ms } => {
                 let checks = checks.into_iter().map(|check| check.0.into()).collect();
-                let writes = writes.into_iter().map(Into::into).collect();
-                Call::of(client.commit(checks, writes, within(timeout_ms)), |results| {
+                let writes = writes.into_iter().map(|write| write.0.resolve(handles));
+                let (writes, fence) = (writes.collect::<api::Result<_>>()?, handles.fence(fence)?);
+                Call::of(client.commit_with(checks, writes, fence, within(timeout_ms)), |results| {
                     value(results.into_iter().map(changed).collect::<Vec<_>>())
                 })
             }
             Atomic::Transact { body, timeout_ms } => {
-                let client = client.clone();
-                Call::blocking(move || transact(&client, &body, within(timeout_ms)))
+                let (client, handles) = (client.clone(), handles.clone());
+                Call::blocking(move || transact(&client, &handles, &body, within(timeout_ms)))
             }
             Atomic::Increment { key, by, timeout_ms } => {
                 Call::of(client.increment(key.0, by.unwrap_or(1), within(timeout_ms)), value)
             }
-        }
+        })
     }
 }
 
 fn transact(
     client: &Client,
+    handles: &Handles,
     body: &[Tagged<Action>],
     options: CallOptions,
 ) -> api::Result<Outcome> {
@@ -114,7 +162,7 @@ fn transact(
         attempts.set(attempts.get() + 1);
         reads.take();
         for action in body {
-            let read = action.0.run(client, tx, attempts.get() == 1)?;
+            let read = action.0.run(client, handles, tx, attempts.get() == 1)?;
             reads.borrow_mut().extend(read);
         }
         Ok(())
@@ -132,6 +180,7 @@ impl Action {
     fn run(
         &self,
         client: &Client,
+        handles: &Handles,
         tx: &Transaction,
         first: bool,
     ) -> Result<Option<Value>, Failure> {
@@ -149,6 +198,15 @@ impl Action {
             Action::Scan(range) => return Ok(Some(range.scan(tx)?)),
             Action::Put(key, value) => tx.put(key.0.clone(), value.0.clone())?,
             Action::Delete(key) => tx.delete(key.0.clone())?,
+            Action::PutTtl(key, value, ms) => {
+                let expiry = Expiry::After(Duration::from_millis(*ms));
+                tx.put_with(key.0.clone(), value.0.clone(), expiry)?;
+            }
+            Action::PutLease(key, value, lease) => {
+                let expiry = Expiry::Lease(handles.lease(lease)?.id());
+                tx.put_with(key.0.clone(), value.0.clone(), expiry)?;
+            }
+            Action::Fence(lock) => tx.fence(handles.lock(lock)?.fence())?,
             Action::Interfere(key, value) if first => {
                 client.put(key.0.clone(), value.0.clone(), CallOptions::default()).wait()?;
             }

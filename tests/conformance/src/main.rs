@@ -4,6 +4,7 @@
 
 mod atomic;
 mod call;
+mod coordination;
 mod script;
 mod settings;
 mod stage;

@@ -12,9 +12,10 @@ use tempfile::TempDir;
 
 use crate::atomic::Atomic;
 use crate::call::{Call, Outcome};
+use crate::coordination::{Coordination, Handles};
 use crate::script::{Failure, Mode, Place, Script, Step};
 use crate::value::{Saved, compare, resolve};
-use crate::verb::{OfClient, OfNeither, OfNode, client_of};
+use crate::verb::{OfClient, OfNeither, OfNode, client_of, refused};
 
 /// How long something may take that happens eventually.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -30,6 +31,7 @@ pub fn play(script: &Script, mode: Mode) -> Result<(), String> {
         nodes: BTreeMap::new(),
         clients: BTreeMap::new(),
         calls: BTreeMap::new(),
+        handles: Handles::default(),
         opened: Vec::new(),
         saved: Saved::new(),
         directories: BTreeMap::new(),
@@ -48,6 +50,7 @@ struct Stage {
     nodes: BTreeMap<String, Node>,
     clients: BTreeMap<String, Client>,
     calls: BTreeMap<String, Call>,
+    handles: Handles,
     /// Everything that is to be closed, also what lost its name.
     opened: Vec<Opened>,
     saved: Saved,
@@ -73,6 +76,7 @@ impl Stage {
 
     /// Closes everything, clients first.
     fn end(self) -> Result<(), String> {
+        self.handles.close();
         let (nodes, clients): (Vec<_>, Vec<_>) =
             self.opened.into_iter().partition(|one| matches!(one, Opened::Node(_)));
         let mut closed = Ok(());
@@ -120,7 +124,7 @@ impl Stage {
 
     /// Begins the call of a step.
     fn call(&mut self, step: &Step, arguments: Value) -> Result<Call, String> {
-        let mode = self.mode;
+        let (mode, handles) = (self.mode, self.handles.clone());
         match step.call.as_str() {
             "open" | "connect" | "write" => {
                 let verb: OfNeither = verb(&step.call, arguments)?;
@@ -129,7 +133,14 @@ impl Stage {
             "commit" | "transact" | "increment" => {
                 let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
                 let verb: Atomic = verb(&step.call, arguments)?;
-                self.place(step, move || verb.begin(&client))
+                self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))
+            }
+            "put" | "delete" | "ttl" | "set_ttl" | "lease" | "revoke" | "lock" | "try_lock"
+            | "campaign" | "leader" | "release" | "is_lost" | "wait_lost" | "watch" | "observe"
+            | "events" | "unwatch" => {
+                let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
+                let verb: Coordination = verb(&step.call, arguments)?;
+                self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))
             }
             "finish" => self.calls.remove(&step.on).ok_or_else(|| unknown(&step.on)),
             "cancel" => {

@@ -19,25 +19,12 @@ use crate::value::{Data, shown};
 #[derive(Debug, Deserialize)]
 #[serde(tag = "call", content = "with", rename_all = "snake_case", deny_unknown_fields)]
 pub enum OfClient {
-    Put {
-        key: Data,
-        value: Data,
-        if_revision: Option<u64>,
-        #[serde(default)]
-        if_absent: bool,
-        timeout_ms: Option<u64>,
-    },
     Get {
         key: Data,
         #[serde(default)]
         consistency: Fresh,
         #[serde(default)]
         prefer: Who,
-        timeout_ms: Option<u64>,
-    },
-    Delete {
-        key: Data,
-        if_revision: Option<u64>,
         timeout_ms: Option<u64>,
     },
     GetMany {
@@ -200,17 +187,9 @@ impl OfClient {
     /// Begins the call.
     pub fn begin(self, client: &Client) -> Call {
         match self {
-            OfClient::Put { key, value: new, if_revision, if_absent, timeout_ms } => {
-                let options = CallOptions { if_revision, if_absent, ..within(timeout_ms) };
-                Call::of(client.put(key.0, new.0, options), value)
-            }
             OfClient::Get { key, consistency, prefer, timeout_ms } => {
                 let options = reading(consistency, prefer, timeout_ms);
                 Call::of(client.get(key.0, options), |found| value(found.map(entry)))
-            }
-            OfClient::Delete { key, if_revision, timeout_ms } => {
-                let options = CallOptions { if_revision, ..within(timeout_ms) };
-                Call::of(client.delete(key.0, options), value)
             }
             OfClient::GetMany { keys, consistency, prefer, timeout_ms } => {
                 let keys = keys.into_iter().map(|key| key.0).collect();
@@ -394,7 +373,7 @@ fn reading(fresh: Fresh, who: Who, timeout_ms: Option<u64>) -> CallOptions {
 }
 
 /// A call that was refused for what it was given.
-fn refused(error: api::Error) -> Call {
+pub fn refused(error: api::Error) -> Call {
     Call::blocking(move || Err(error))
 }
 

@@ -34,6 +34,7 @@ fn what_is_wrong_or_unknown_fails() {
         r#"{"call": "get", "with": {"key": "a", "unknown": 1}, "gives": null}"#,
         r#"{"call": "commit", "with": {"checks": [["revision", "a", 7]], "writes": []}, "fails": {"check": 1}}"#,
         r#"{"call": "transact", "with": {"body": [["unknown"]]}, "gives": {}}"#,
+        r#"{"call": "put", "with": {"key": "a", "value": "1", "fence": "unknown"}, "gives": 1}"#,
         r#"{"call": "unknown", "gives": null}"#,
         r#"{"call": "get", "on": "unknown", "with": {"key": "a"}, "gives": null}"#,
         r#"{"call": "status", "gives": {"unknown": null}}"#,

@@ -1,0 +1,304 @@
+//! The script operations for TTLs, leases, locks, elections and watches, and `put` and `delete`, which use their
+//! handles.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use kvcore::api::{
+    CallOptions, Client, Error, Expiry, Fence, Lease, Lock, Op, Result, Ttl, Watch, WatchOptions,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::call::{Call, Outcome, value};
+use crate::value::{Data, shown};
+use crate::verb::within;
+
+/// How long `events` and `wait_lost` wait.
+const WAIT: Duration = Duration::from_secs(10);
+
+/// The operations, with their arguments.
+#[derive(Debug, Deserialize)]
+#[serde(tag = "call", content = "with", rename_all = "snake_case", deny_unknown_fields)]
+pub enum Coordination {
+    Put {
+        key: Data,
+        value: Data,
+        if_revision: Option<u64>,
+        #[serde(default)]
+        if_absent: bool,
+        ttl_ms: Option<u64>,
+        lease: Option<String>,
+        fence: Option<String>,
+        timeout_ms: Option<u64>,
+    },
+    Delete {
+        key: Data,
+        if_revision: Option<u64>,
+        fence: Option<String>,
+        timeout_ms: Option<u64>,
+    },
+    Ttl {
+        key: Data,
+    },
+    SetTtl {
+        key: Data,
+        ttl_ms: Option<u64>,
+        if_revision: Option<u64>,
+    },
+    Lease {
+        handle: String,
+        ttl_ms: u64,
+    },
+    Revoke {
+        handle: String,
+    },
+    Lock {
+        handle: String,
+        name: Data,
+        ttl_ms: u64,
+        wait_ms: Option<u64>,
+    },
+    TryLock {
+        handle: String,
+        name: Data,
+        ttl_ms: u64,
+    },
+    Campaign {
+        handle: String,
+        name: Data,
+        value: Data,
+        ttl_ms: u64,
+        wait_ms: Option<u64>,
+    },
+    Leader {
+        name: Data,
+    },
+    Release {
+        handle: String,
+    },
+    IsLost {
+        handle: String,
+    },
+    WaitLost {
+        handle: String,
+    },
+    Watch {
+        handle: String,
+        key: Option<Data>,
+        prefix: Option<Data>,
+        #[serde(default)]
+        initial: bool,
+        #[serde(default)]
+        mark_synced: bool,
+        cursor: Option<String>,
+        cursor_of: Option<String>,
+    },
+    Observe {
+        handle: String,
+        name: Data,
+    },
+    Events {
+        handle: String,
+        count: usize,
+    },
+    Unwatch {
+        handle: String,
+    },
+}
+
+/// The watches, leases and locks of one script, by name.
+#[derive(Clone, Default)]
+pub struct Handles(Arc<Mutex<Named>>);
+
+#[derive(Default)]
+struct Named {
+    leases: BTreeMap<String, Lease>,
+    locks: BTreeMap<String, Lock>,
+    watches: BTreeMap<String, Watch>,
+    /// The cursor of the last event taken from each watch.
+    cursors: BTreeMap<String, String>,
+}
+
+impl Handles {
+    fn named(&self) -> MutexGuard<'_, Named> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The lease with this name.
+    ///
+    /// # Errors
+    /// `Internal` if there is none.
+    pub fn lease(&self, name: &str) -> Result<Lease> {
+        find(&self.named().leases, name)
+    }
+
+    /// The lock with this name.
+    ///
+    /// # Errors
+    /// `Internal` if there is none.
+    pub fn lock(&self, name: &str) -> Result<Lock> {
+        find(&self.named().locks, name)
+    }
+
+    /// The value of an optional argument `fence`.
+    ///
+    /// # Errors
+    /// As [`lock`](Handles::lock).
+    pub fn fence(&self, name: Option<String>) -> Result<Option<Fence>> {
+        name.map(|name| Ok(self.lock(&name)?.fence())).transpose()
+    }
+
+    /// Drops every handle, which closes, revokes or releases it.
+    pub fn close(&self) {
+        *self.named() = Named::default();
+    }
+
+    /// Stores the lock that an operation gives, if any; the result is its token.
+    fn keep_lock<T: Into<Option<Lock>> + Send + 'static>(&self, name: String, op: Op<T>) -> Call {
+        let handles = self.clone();
+        Call::of(op, move |lock| {
+            let Some(lock) = lock.into() else { return value(()) };
+            let token = lock.token();
+            handles.named().locks.insert(name, lock);
+            value(token)
+        })
+    }
+
+    fn keep_watch(&self, name: String, op: Op<Watch>) -> Call {
+        let handles = self.clone();
+        Call::of(op, move |watch| {
+            handles.named().watches.insert(name, watch);
+            value(())
+        })
+    }
+
+    fn events(&self, name: &str, count: usize) -> Result<Outcome> {
+        let watch = find(&self.named().watches, name)?;
+        let deadline = Instant::now() + WAIT;
+        let mut events = Vec::new();
+        while events.len() < count {
+            let event = watch.recv_timeout(deadline.saturating_duration_since(Instant::now()))?;
+            let late = || Error::internal("too few events in time").with("events", events.len());
+            let event = event.ok_or_else(late)?;
+            self.named().cursors.insert(name.to_owned(), event.cursor());
+            events.push(event);
+        }
+        events.sort_by(|a, b| a.key.cmp(&b.key));
+        let pairs = events
+            .iter()
+            .map(|event| json!([shown(&event.key), event.value.as_deref().map(shown)]));
+        Ok(Outcome::Value(pairs.collect()))
+    }
+}
+
+fn find<T: Clone>(named: &BTreeMap<String, T>, name: &str) -> Result<T> {
+    named.get(name).cloned().ok_or_else(|| Error::internal("unknown handle").with("handle", name))
+}
+
+impl Coordination {
+    /// Begins the call.
+    ///
+    /// # Errors
+    /// `Internal` for an unknown handle; `InvalidArgument` for a put with both a TTL and a lease.
+    pub fn begin(self, client: &Client, handles: &Handles) -> Result<Call> {
+        let (ms, defaults) = (Duration::from_millis, CallOptions::default());
+        let shared = handles.clone();
+        Ok(match self {
+            Self::Put {
+                key,
+                value: new,
+                if_revision,
+                if_absent,
+                ttl_ms,
+                lease,
+                fence,
+                timeout_ms,
+            } => {
+                let options = CallOptions { if_revision, if_absent, ..within(timeout_ms) };
+                let lease = lease.map(|name| handles.lease(&name)).transpose()?;
+                let expiry = Expiry::new(ttl_ms.map(ms), lease.map(|lease| lease.id()))?;
+                let op = match (expiry, handles.fence(fence)?) {
+                    (Expiry::Never, None) => client.put(key.0, new.0, options),
+                    (_, fence) => client.put_with(key.0, new.0, expiry, fence, options),
+                };
+                Call::of(op, value)
+            }
+            Self::Delete { key, if_revision, fence, timeout_ms } => {
+                let options = CallOptions { if_revision, ..within(timeout_ms) };
+                let op = match handles.fence(fence)? {
+                    None => client.delete(key.0, options),
+                    fence => client.delete_with(key.0, fence, options),
+                };
+                Call::of(op, value)
+            }
+            Self::Ttl { key } => {
+                Call::of(client.ttl(key.0, defaults), |found| value(found.as_ref().map(ttl)))
+            }
+            Self::SetTtl { key, ttl_ms, if_revision } => {
+                let options = CallOptions { if_revision, ..defaults };
+                Call::of(client.set_ttl(key.0, ttl_ms.map(ms), options), value)
+            }
+            Self::Lease { handle, ttl_ms } => {
+                Call::of(client.lease(ms(ttl_ms), defaults), move |lease| {
+                    shared.named().leases.insert(handle, lease);
+                    value(())
+                })
+            }
+            Self::Revoke { handle } => Call::of(handles.lease(&handle)?.revoke(), value),
+            Self::Lock { handle, name, ttl_ms, wait_ms } => {
+                handles.keep_lock(handle, client.lock(name.0, ms(ttl_ms), wait_ms.map(ms)))
+            }
+            Self::TryLock { handle, name, ttl_ms } => {
+                handles.keep_lock(handle, client.try_lock(name.0, ms(ttl_ms)))
+            }
+            Self::Campaign { handle, name, value, ttl_ms, wait_ms } => {
+                let op = client.campaign(name.0, value.0, ms(ttl_ms), wait_ms.map(ms));
+                handles.keep_lock(handle, op)
+            }
+            Self::Leader { name } => Call::of(client.leader(name.0, defaults), |found| {
+                value(found.map(|entry| shown(&entry.value)))
+            }),
+            Self::Release { handle } => Call::of(handles.lock(&handle)?.release(), value),
+            Self::IsLost { handle } => {
+                let lost = match handles.lease(&handle) {
+                    Ok(lease) => lease.is_lost(),
+                    Err(_) => handles.lock(&handle)?.is_lost(),
+                };
+                Call::blocking(move || value(lost))
+            }
+            Self::WaitLost { handle } => {
+                let op = match handles.lease(&handle) {
+                    Ok(lease) => lease.lost(),
+                    Err(_) => handles.lock(&handle)?.lost(),
+                };
+                let late = || Err(Error::internal("it was not lost in time"));
+                Call::blocking(move || op.wait_for(WAIT).unwrap_or_else(late).and_then(value))
+            }
+            Self::Watch { handle, key, prefix, initial, mark_synced, cursor, cursor_of } => {
+                let saved = cursor_of.map(|name| find(&handles.named().cursors, &name));
+                let mut options = WatchOptions::default();
+                options.key = key.map(|key| key.0);
+                options.prefix = prefix.map(|prefix| prefix.0);
+                options.initial = initial;
+                options.mark_synced = mark_synced;
+                options.cursor = saved.transpose()?.or(cursor);
+                handles.keep_watch(handle, client.watch(options))
+            }
+            Self::Observe { handle, name } => {
+                handles.keep_watch(handle, client.observe(name.0, defaults))
+            }
+            Self::Events { handle, count } => Call::blocking(move || shared.events(&handle, count)),
+            Self::Unwatch { handle } => {
+                find(&handles.named().watches, &handle)?.close();
+                Call::blocking(|| value(()))
+            }
+        })
+    }
+}
+
+fn ttl(ttl: &Ttl) -> Value {
+    let seconds = ttl.remaining.map(|left| (left.as_secs_f64() / 100.0).ceil() * 100.0);
+    json!({ "expires": seconds.is_some(), "leased": ttl.leased, "seconds": seconds })
+}
