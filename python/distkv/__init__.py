@@ -20,6 +20,7 @@ from types import ModuleType
 
 from . import _deferred, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
 from ._access import AccessList, Grant, RoleInfo, UserInfo
+from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._errors import (
     CancelledError,
@@ -44,7 +45,7 @@ from ._errors import (
     WrongClusterError,
 )
 from ._map import Map
-from ._native import Check, Client, Node, Scan, Transaction, __version__, connect, open
+from ._native import Check, Client, Event, Lease, Lock, Node, Scan, Transaction, Watch, __version__, connect, open
 from ._ring import Move, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, Ring, Tuning
 from ._status import Member, Status
 
@@ -58,10 +59,14 @@ __all__ = [
     "CorruptionError",
     "Entry",
     "Error",
+    "Event",
+    "Fence",
     "ForkedError",
     "Grant",
     "InternalError",
     "InvalidArgumentError",
+    "Lease",
+    "Lock",
     "Map",
     "Member",
     "Move",
@@ -83,11 +88,13 @@ __all__ = [
     "TimeoutError",
     "TooLargeError",
     "Transaction",
+    "Ttl",
     "Tuning",
     "UnauthenticatedError",
     "UnavailableError",
     "UnsupportedError",
     "UserInfo",
+    "Watch",
     "WouldDeadlockError",
     "WrongClusterError",
     "__version__",

@@ -11,14 +11,14 @@ from ._deferred import reject_deferred
 from ._native import Check
 
 if TYPE_CHECKING:
-    from ._native import _Bytes, _Change, _Consistency, _Prefer
+    from ._native import _Bytes, _Consistency, _Fence, _Lease, _Prefer, _Ttl, _Write
 
 _T = TypeVar("_T")
 
 
 class Transaction:
     """One attempt of a transaction; see `distkv.Transaction`. Reads are awaited and may run concurrently.
-    `put` and `delete` only buffer, so they are not awaited."""
+    `put`, `delete` and `fence` only buffer, so they are not awaited."""
 
     __module__ = "distkv.aio"
 
@@ -71,13 +71,17 @@ class Transaction:
         )
         return cast(list[Any], await scan)
 
-    def put(self, key: _Bytes, value: _Bytes) -> None:
+    def put(self, key: _Bytes, value: _Bytes, *, ttl: _Ttl | None = None, lease: _Lease | None = None) -> None:
         """Sets the value of a key when the transaction commits."""
-        self._attempt.put(key, value)
+        self._attempt.put(key, value, ttl=ttl, lease=lease)
 
     def delete(self, key: _Bytes) -> None:
         """Deletes a key when the transaction commits."""
         self._attempt.delete(key)
+
+    def fence(self, lock: _Fence) -> None:
+        """Makes the commit depend on a lock: `transact` raises ConflictError if it is no longer held."""
+        self._attempt.fence(lock)
 
 
 class TransactionMethods:
@@ -121,10 +125,15 @@ class TransactionMethods:
             attempt = retry
 
     async def commit(
-        self, checks: Iterable[Check], writes: Iterable[_Change], *, timeout: float | None = None
+        self,
+        checks: Iterable[Check],
+        writes: Iterable[_Write],
+        *,
+        fence: _Fence | None = None,
+        timeout: float | None = None,
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write."""
-        return cast(list[int | bool], await self._client.commit(checks, writes, timeout=timeout))
+        return cast(list[int | bool], await self._client.commit(checks, writes, fence=fence, timeout=timeout))
 
     async def increment(self, key: _Bytes, by: int = 1, *, timeout: float | None = None) -> int:
         """Atomically adds `by` to a decimal integer and returns the new value."""

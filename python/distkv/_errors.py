@@ -36,11 +36,11 @@ class InvalidArgumentError(Error, ValueError):
 
 
 class NotFoundError(Error):
-    """An administrative object does not exist. A missing key is no error."""
+    """An administrative object, a lease or a watch's history does not exist. A missing key is no error."""
 
 
 class ConflictError(Error):
-    """A condition did not hold."""
+    """A condition did not hold, a fencing lock was lost, or the wait for a lock timed out."""
 
     revision: int | None = None
     """The revision in force."""

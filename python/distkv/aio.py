@@ -20,17 +20,14 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections import deque
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
 from os import PathLike
 from typing import (
     TYPE_CHECKING,
     Any,
-    Generic,
     Literal,
     Self,
     TypeAlias,
-    TypeVar,
     Unpack,
     cast,
     overload,
@@ -40,6 +37,9 @@ import distkv
 
 from . import _native
 from ._aio_access import AccessMethods as _AccessMethods
+from ._aio_coordination import CoordinationMethods as _CoordinationMethods
+from ._aio_coordination import Lease, Lock, Watch
+from ._aio_scan import Scan
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
 from ._entry import Entry
@@ -48,19 +48,20 @@ from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
 from ._status import Member, Status
 
-__all__ = ["Client", "Node", "Scan", "Transaction", "connect", "open"]
+__all__ = ["Client", "Lease", "Lock", "Node", "Scan", "Transaction", "Watch", "connect", "open"]
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
+
+    from ._native import _Fence, _Lease, _Ttl
 
     _Bytes: TypeAlias = Buffer | str
     _Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
     _Prefer: TypeAlias = Literal["leader", "nearest"]
     _Change: TypeAlias = tuple[Literal["put"], _Bytes, _Bytes] | tuple[Literal["delete"], _Bytes]
-_T_co = TypeVar("_T_co", covariant=True)
 
 
-class Client(_AccessMethods, _TransactionMethods):
+class Client(_AccessMethods, _CoordinationMethods, _TransactionMethods):
     """A handle with the verbs, each to be awaited; `connect`, `open` and `Node.client` make them, and `Client`
     makes one of any `distkv.Client`, which both then use. See `distkv.Client` for what each verb does."""
 
@@ -76,10 +77,18 @@ class Client(_AccessMethods, _TransactionMethods):
         *,
         if_revision: int | None = None,
         if_absent: bool = False,
+        ttl: _Ttl | None = None,
+        lease: _Lease | None = None,
+        fence: _Fence | None = None,
         timeout: float | None = None,
     ) -> int:
         """Sets the value of a key; its new revision."""
-        put = self._client.put(key, value, if_revision=if_revision, if_absent=if_absent, timeout=timeout)
+        if ttl is None and lease is None and fence is None:  # each keyword costs time to parse
+            put = self._client.put(key, value, if_revision=if_revision, if_absent=if_absent, timeout=timeout)
+        else:
+            put = self._client.put(
+                key, value, if_revision=if_revision, if_absent=if_absent, ttl=ttl, lease=lease, fence=fence, timeout=timeout
+            )
         return cast(int, await put)
 
     @overload
@@ -157,10 +166,11 @@ class Client(_AccessMethods, _TransactionMethods):
         key: _Bytes,
         *,
         if_revision: int | None = None,
+        fence: _Fence | None = None,
         timeout: float | None = None,
     ) -> bool:
         """Removes a key; whether it existed."""
-        return cast(bool, await self._client.delete(key, if_revision=if_revision, timeout=timeout))
+        return cast(bool, await self._client.delete(key, if_revision=if_revision, fence=fence, timeout=timeout))
 
     async def update(
         self,
@@ -312,57 +322,6 @@ class Client(_AccessMethods, _TransactionMethods):
 
     def __repr__(self) -> str:
         return f"<distkv.aio.Client over {self._sync!r}>"
-
-
-class Scan(Generic[_T_co]):
-    """The keys of a range in their order; `Client.scan` makes it, for `async for`. After an error or a
-    cancellation it can be asked again and goes on where it was; see `distkv.Scan`."""
-
-    def __init__(self, scan: Any) -> None:
-        self._scan = scan
-        self._waiting: deque[_T_co] = deque()
-        # Asked for; it must not be lost when whoever waits for it is cancelled.
-        self._page: asyncio.Future[list[_T_co]] | None = None
-        self._over = False
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> _T_co:
-        while not self._waiting:
-            if self._over:
-                raise StopAsyncIteration
-            page = self._page
-            if page is None:
-                page = self._page = self._scan._page()
-                # If nobody asks again, what became of it is of no interest.
-                page.add_done_callback(lambda page: page.cancelled() or page.exception())
-            if not page.done():
-                if page.get_loop() is not asyncio.get_running_loop():
-                    raise RuntimeError("a page of the scan was asked for in another event loop")
-                # Whoever is cancelled here, even after it has come, leaves it to who asks next.
-                await asyncio.wait((page,))
-            mine = self._page is page
-            if mine:  # of several that wait for it, the first takes it
-                self._page = None
-                pairs = page.result()
-                self._waiting.extend(pairs)
-                self._over = not pairs
-        return self._waiting.popleft()
-
-    async def close(self) -> None:
-        """Ends the scan. Closing twice is no error."""
-        page, self._page = self._page, None
-        if page is not None and not page.get_loop().is_closed():
-            page.cancel()
-        self._waiting.clear()
-        self._scan.close()
-
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_exception: object) -> None:
-        await self.close()
 
 
 class Node:

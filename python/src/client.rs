@@ -12,6 +12,7 @@ use crate::buffer;
 use crate::connection::Connection;
 use crate::convert;
 use crate::errors::{guard, raise};
+use crate::expiry;
 use crate::handle::{Handle, get};
 use crate::many;
 use crate::scan::Scan;
@@ -61,7 +62,16 @@ impl Client {
         show: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> PyResult<Bound<'py, PyAny>> {
         let connection = get(py, &self.handle)?;
-        let start = move || start(connection.client());
+        self.run(py, move || start(connection.client()), show)
+    }
+
+    /// Like [`call`](Client::call), for an operation of a watch, lease or lock, which may outlive the connection.
+    pub fn run<'py, T: Send + 'static>(
+        &self,
+        py: Python<'py>,
+        start: impl FnOnce() -> Op<T> + Send,
+        show: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
+    ) -> PyResult<Bound<'py, PyAny>> {
         match &self.bridges {
             None => Ok(show(py, wait(py, start)?)?.into_bound(py)),
             Some(bridges) => bridges.begin(py, start, show),
@@ -93,10 +103,19 @@ impl Client {
     /// none, and with `if_absent` only if it is absent; else `ConflictError`, whose `revision` is the one that
     /// it has.
     ///
+    /// ttl: seconds or a timedelta after which the key is deleted.
+    /// lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended. A put with
+    ///     neither `ttl` nor `lease` makes the key permanent.
+    /// fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held.
+    ///
     ///     >>> first = db.put("greeting", "hello")
     ///     >>> db.put("greeting", "good morning", if_revision=first) > first
     ///     True
-    #[pyo3(signature = (key, value, *, if_revision=None, if_absent=false, timeout=None))]
+    #[pyo3(signature = (
+        key, value, *, if_revision=None, if_absent=false, ttl=None, lease=None, fence=None,
+        timeout=None
+    ))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     pub fn put<'py>(
         &self,
         py: Python<'py>,
@@ -104,12 +123,20 @@ impl Client {
         value: &Bound<'py, PyAny>,
         if_revision: Option<i64>,
         if_absent: bool,
+        ttl: Option<&Bound<'py, PyAny>>,
+        lease: Option<&Bound<'py, PyAny>>,
+        fence: Option<&Bound<'py, PyAny>>,
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (key, value) = (convert::bytes("key", key)?, convert::bytes("value", value)?);
             let options = convert::condition(py, timeout, if_revision, if_absent)?;
-            self.call(py, move |client| client.put(key, value, options), number)
+            if ttl.is_none() && lease.is_none() && fence.is_none() {
+                return self.call(py, move |client| client.put(key, value, options), number);
+            }
+            let expiry = expiry::expiry(py, ttl, lease)?;
+            let fence = fence.map(expiry::fence).transpose()?;
+            self.call(py, move |client| client.put_with(key, value, expiry, fence, options), number)
         })
     }
 
@@ -362,24 +389,26 @@ impl Client {
         })
     }
 
-    /// Removes a key; whether it existed. With `if_revision` only if it has that revision, as for `put`.
+    /// Removes a key; whether it existed. `if_revision` and `fence` are as for `put`.
     ///
     ///     >>> db["greeting"] = "hello"
     ///     >>> db.delete("greeting"), db.delete("greeting")
     ///     (True, False)
-    #[pyo3(signature = (key, *, if_revision=None, timeout=None))]
+    #[pyo3(signature = (key, *, if_revision=None, fence=None, timeout=None))]
     pub fn delete<'py>(
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
         if_revision: Option<i64>,
+        fence: Option<&Bound<'py, PyAny>>,
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
             let options = convert::condition(py, timeout, if_revision, false)?;
             let show = |py: Python<'_>, existed| object(py, PyBool::new(py, existed));
-            self.call(py, move |client| client.delete(key, options), show)
+            let fence = fence.map(expiry::fence).transpose()?;
+            self.call(py, move |client| client.delete_with(key, fence, options), show)
         })
     }
 
@@ -447,7 +476,7 @@ pub fn object<'py, T: IntoPyObjectExt<'py>>(py: Python<'py>, value: T) -> PyResu
     value.into_py_any(py)
 }
 
-/// [`object`] for an integer, usable as the `show` of [`Client::call`].
+/// [`object`] for an integer or boolean, usable as the `show` of [`Client::call`].
 pub fn number<T: for<'py> IntoPyObject<'py>>(py: Python<'_>, number: T) -> PyResult<Py<PyAny>> {
     object(py, number)
 }

@@ -44,7 +44,12 @@ impl<R: Resource> Handle<R> {
         });
         let weak: Weak<dyn Close> = Arc::downgrade(&(handle.clone() as Arc<dyn Close>));
         let mut open = OPEN.lock();
-        open.retain(|handle| handle.strong_count() > 0);
+        // Pruning only when full keeps this amortized constant time with thousands of open watches.
+        if open.len() == open.capacity() {
+            open.retain(|handle| handle.strong_count() > 0);
+            let live = open.len();
+            open.reserve(live);
+        }
         open.push(weak);
         handle
     }

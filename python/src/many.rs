@@ -1,14 +1,14 @@
 //! Converts the arguments and per-key results of multi-key operations.
 
-use kvcore::api::{Bytes, Change, Changed, Error, Kind, Result};
+use kvcore::api::{Bytes, Change, Changed, Error, Expiry, Kind, Result};
 use pyo3::IntoPyObjectExt;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList, PyMapping, PyString, PyTuple};
 
-use crate::convert;
 use crate::errors::exception;
+use crate::{convert, expiry};
 
 /// Keys, out of anything that can be iterated.
 ///
@@ -47,6 +47,26 @@ fn pair(given: &Bound<'_, PyAny>) -> PyResult<(Bytes, Bytes)> {
 /// [`convert::bytes`].
 pub fn changes(given: &Bound<'_, PyAny>) -> PyResult<Vec<Change>> {
     given.try_iter()?.map(|item| change(&item?)).collect()
+}
+
+/// The writes of a commit: changes, of which a put may have a dict with `ttl` or `lease` as a fourth item.
+///
+/// # Errors
+/// As [`changes`] and [`expiry::from_dict`].
+pub fn writes(given: &Bound<'_, PyAny>) -> PyResult<Vec<(Change, Expiry)>> {
+    given.try_iter()?.map(|item| write(&item?)).collect()
+}
+
+fn write(given: &Bound<'_, PyAny>) -> PyResult<(Change, Expiry)> {
+    let parts = parts(given);
+    let Some([kind, key, value, options]) = parts.as_deref() else {
+        return Ok((change(given)?, Expiry::Never));
+    };
+    let put = change(PyTuple::new(given.py(), [kind, key, value])?.as_any())?;
+    match options.cast::<PyDict>() {
+        Ok(options) => Ok((put, expiry::from_dict(options)?)),
+        Err(_) => wrong("the options of a put must be a dict with `ttl` or `lease`, not", options),
+    }
 }
 
 fn change(given: &Bound<'_, PyAny>) -> PyResult<Change> {

@@ -23,11 +23,11 @@ impl Client {
         key: &Bound<'py, PyAny>,
         value: &Bound<'py, PyAny>,
     ) -> PyResult<()> {
-        self.put(py, key, value, None, false, None).map(drop)
+        self.put(py, key, value, None, false, None, None, None, None).map(drop)
     }
 
     fn __delitem__<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<()> {
-        match self.delete(py, key, None, None)?.is_truthy()? {
+        match self.delete(py, key, None, None, None)?.is_truthy()? {
             true => Ok(()),
             false => Err(PyKeyError::new_err(key.clone().unbind())),
         }

@@ -13,7 +13,7 @@ use pyo3::types::{PyBytes, PyDict};
 use crate::client::{Client, number, object};
 use crate::errors::{guard, raise};
 use crate::handle::{Handle, Resource, get};
-use crate::{check, convert, many};
+use crate::{check, convert, expiry, many};
 
 impl Resource for api::Transaction {
     const NAME: &'static str = "transaction";
@@ -47,10 +47,14 @@ impl Transaction {
         self.client.call(py, move |_| start(&attempt), show)
     }
 
-    /// Converts an argument of a write. If that fails, the other writes must not commit either.
     fn written(&self, name: &str, argument: &Bound<'_, PyAny>) -> PyResult<api::Bytes> {
-        let attempt = get(argument.py(), &self.handle)?;
-        convert::bytes(name, argument).inspect_err(|error| {
+        self.required(argument.py(), convert::bytes(name, argument))
+    }
+
+    /// Checks a converted argument of a write. If it is invalid, the other writes must not commit either.
+    fn required<T>(&self, py: Python<'_>, converted: PyResult<T>) -> PyResult<T> {
+        let attempt = get(py, &self.handle)?;
+        converted.inspect_err(|error| {
             let message = format!("a write of the transaction was refused: {error}");
             attempt.fail(api::Error::new(api::Kind::InvalidArgument, message));
         })
@@ -147,16 +151,30 @@ impl Transaction {
         })
     }
 
-    /// Sets the value of a key when the transaction commits. Does not block.
+    /// Sets the value of a key when the transaction commits. Does not block. `ttl` and `lease` are as for
+    /// `Client.put`.
+    #[pyo3(signature = (key, value, *, ttl=None, lease=None))]
     fn put(
         &self,
         py: Python<'_>,
         key: &Bound<'_, PyAny>,
         value: &Bound<'_, PyAny>,
+        ttl: Option<&Bound<'_, PyAny>>,
+        lease: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
         guard(py, || {
             let (key, value) = (self.written("key", key)?, self.written("value", value)?);
-            raise(py, get(py, &self.handle)?.put(key, value))
+            let expiry = self.required(py, expiry::expiry(py, ttl, lease))?;
+            raise(py, get(py, &self.handle)?.put_with(key, value, expiry))
+        })
+    }
+
+    /// Makes the commit depend on a `Lock` or `Fence`. If that lock is no longer held, `transact` raises
+    /// ConflictError without another attempt. Does not block.
+    fn fence(&self, py: Python<'_>, lock: &Bound<'_, PyAny>) -> PyResult<()> {
+        guard(py, || {
+            let fence = self.required(py, expiry::fence(lock))?;
+            raise(py, get(py, &self.handle)?.fence(fence))
         })
     }
 
@@ -228,7 +246,9 @@ impl Client {
     /// Applies all writes atomically if all checks hold, and returns a result per write, as `batch` does.
     ///
     /// checks: `Check` objects. If one fails, nothing is written, and ConflictError has its index as `check`.
-    /// writes: `("put", key, value)` and `("delete", key)`, applied in order.
+    /// writes: `("put", key, value)` and `("delete", key)`, applied in order. A key expires with
+    ///     `("put", key, value, {"ttl": 30})` or `("put", key, value, {"lease": lease})`.
+    /// fence: as for `put`.
     ///
     ///     >>> checks = [distkv.Check.absent("user/1"), distkv.Check.absent("name/Ada")]
     ///     >>> revisions = db.commit(checks, [("put", "user/1", "Ada"), ("put", "name/Ada", "1")])
@@ -237,20 +257,22 @@ impl Client {
     ///     ... except distkv.ConflictError as conflict:
     ///     ...     conflict.check
     ///     0
-    #[pyo3(signature = (checks, writes, *, timeout=None))]
+    #[pyo3(signature = (checks, writes, *, fence=None, timeout=None))]
     fn commit<'py>(
         &self,
         py: Python<'py>,
         checks: &Bound<'py, PyAny>,
         writes: &Bound<'py, PyAny>,
+        fence: Option<&Bound<'py, PyAny>>,
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (checks, writes) = (check::checks(checks)?, many::changes(writes)?);
+            let (checks, writes) = (check::checks(checks)?, many::writes(writes)?);
+            let fence = fence.map(expiry::fence).transpose()?;
             let options = convert::options(py, timeout)?;
             self.call(
                 py,
-                move |client| client.commit(checks, writes, options),
+                move |client| client.commit_with(checks, writes, fence, options),
                 |py, results| {
                     let results = results.into_iter().map(|changed| many::changed(py, changed));
                     object(py, results.collect::<PyResult<Vec<_>>>()?)

@@ -48,6 +48,7 @@ def test_the_examples_of(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPa
 def test_each_verb_shows_itself() -> None:
     verbs = ["put", "get", "get_entry", "delete", "get_many", "put_many", "batch", "scan", "update"]
     verbs += ["transact", "commit", "increment", "count", "delete_prefix"]
+    verbs += ["watch", "ttl", "set_ttl", "lease", "lock", "try_lock", "campaign", "observe"]
     missing = [verb for verb in verbs if ">>>" not in DOCUMENTED[f"distkv.Client.{verb}"]]
     assert not missing
 

@@ -11,6 +11,7 @@ from typing import Any
 import distkv
 from distkv import aio
 
+from coordination import OPERATIONS, Coordination
 from values import Differs, Saved, compare, resolve
 from verbs import Face, as_bytes, in_seconds, of_client, of_node
 
@@ -33,10 +34,11 @@ class Stage:
         self._directories: dict[str, str] = {}
         self._nodes = AsyncExitStack()
         self._clients = AsyncExitStack()
+        self._coordination = Coordination(face)
 
     async def play(self, script: dict[str, Any]) -> None:
         """Plays a script; raises `Differs` at the first step that does not come out as it says."""
-        async with self._nodes, self._clients:
+        async with self._nodes, self._clients, self._coordination.cleanup:
             await self._open("node", self._resolved(script.get("node", {})))
             await self._client_of("client", self._named["node"])
             for number, step in enumerate(script["steps"], 1):
@@ -120,8 +122,10 @@ class Stage:
                 return self._client_of(step["as"], node, **given)
             case _, distkv.Node() | aio.Node() as node:
                 return of_node(self._face, node, verb, given)
+            case _, distkv.Client() | aio.Client() as client if verb in OPERATIONS:
+                return self._coordination.call(client, verb, given)
             case _, distkv.Client() | aio.Client() as client:
-                return of_client(self._face, client, verb, given)
+                return of_client(self._face, client, verb, given, self._coordination.handles)
         raise Differs(f"there is no `{on}`")
 
     async def _write(self, directory: str, name: str, content: str | bytes) -> None:

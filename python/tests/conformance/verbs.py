@@ -21,8 +21,9 @@ class Raised(Exception):
 class Body:
     """The function of a `transact` step, and a record of what it did."""
 
-    def __init__(self, client: Any, actions: list[list[Any]]) -> None:
+    def __init__(self, client: Any, actions: list[list[Any]], handles: dict[str, Any]) -> None:
         self._client = client
+        self._handles = handles
         self._actions = actions
         self.error = Raised()
         self.attempts = 0
@@ -48,6 +49,11 @@ class Body:
         match action:
             case ["get" | "get_many" | "put" | "delete" as method, *arguments]:
                 return getattr(tx, method)(*arguments)
+            case ["put_ttl" | "put_lease", *_]:
+                _, key, value, expiry = as_write(action, self._handles)
+                return tx.put(key, value, **expiry)
+            case ["fence", handle]:
+                return tx.fence(self._handles[handle])
             case ["scan", options]:
                 return tx.scan(**options)
             case ["interfere", key, value]:
@@ -141,9 +147,11 @@ class Awaiting(Face):
         return taken
 
 
-async def of_client(face: Face, client: Any, verb: str, given: dict[str, Any]) -> Any:
+async def of_client(face: Face, client: Any, verb: str, given: dict[str, Any], handles: dict[str, Any]) -> Any:
     """A verb of a client."""
     options = in_seconds(given)
+    for name in options.keys() & {"lease", "fence"}:
+        options[name] = handles[options[name]]
     match verb:
         case "get":
             return await face.do(client.get_entry, **options)
@@ -162,15 +170,16 @@ async def of_client(face: Face, client: Any, verb: str, given: dict[str, Any]) -
             return await face.do(client.update, options.pop("key"), change, **options)
         case "commit":
             checks = [getattr(distkv.Check, kind)(*arguments) for kind, *arguments in options.pop("checks")]
-            return await face.do(client.commit, checks, **options)
+            writes = [as_write(write, handles) for write in options.pop("writes")]
+            return await face.do(client.commit, checks, writes, **options)
         case "transact":
-            body, raised = Body(client, options.pop("body")), False
+            body, raised = Body(client, options.pop("body"), handles), False
             try:
                 await face.do(client.transact, body.run_async if isinstance(face, Awaiting) else body.run, **options)
             except Raised as error:
                 raised = error is body.error
             return SimpleNamespace(attempts=body.attempts, raised=raised, reads=body.reads)
-        case "increment" | "count" | "delete_prefix":
+        case "increment" | "count" | "delete_prefix" | "set_ttl":
             return await face.do(getattr(client, verb), **options)
         case "plan":
             newcomers = [distkv.Newcomer(**newcomer) for newcomer in options.pop("with", [])]
@@ -196,7 +205,20 @@ async def of_node(face: Face, node: Any, verb: str, given: dict[str, Any]) -> An
 def in_seconds(given: dict[str, Any]) -> dict[str, Any]:
     """Arguments whose times are in seconds, as everywhere in Python."""
     ms = {name for name in given if name.endswith("_ms")}
-    return {name.removesuffix("_ms"): value / 1000 if name in ms else value for name, value in given.items()}
+    return {
+        name.removesuffix("_ms"): value / 1000 if name in ms and value is not None else value
+        for name, value in given.items()
+    }
+
+
+def as_write(write: list[Any], handles: dict[str, Any]) -> list[Any]:
+    """A script's write in the form that `commit` takes."""
+    match write:
+        case ["put_ttl", key, value, ttl_ms]:
+            return ["put", key, value, {"ttl": ttl_ms / 1000}]
+        case ["put_lease", key, value, handle]:
+            return ["put", key, value, {"lease": handles[handle]}]
+    return write
 
 
 def append(appended: bytes | None, value: bytes | None) -> bytes | None:

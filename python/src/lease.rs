@@ -1,0 +1,166 @@
+//! `distkv.Lease`, and the methods `lease` and `revoke_lease` of `distkv.Client`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvcore::api::{self, Op, Result};
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+
+use crate::client::{Client, object};
+use crate::convert;
+use crate::errors::{guard, raise};
+use crate::expiry::{self, DEFAULT_TTL};
+use crate::handle::{Handle, Resource, get};
+use crate::wait::{wait, wait_for};
+
+/// How long interpreter shutdown waits to end a lease or lock. After that, its TTL ends it.
+pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+
+impl Resource for api::Lease {
+    const NAME: &'static str = "lease";
+    const LOGS: bool = false;
+
+    fn close(&self) -> Result<()> {
+        drop(self.revoke().wait_for(SHUTDOWN_WAIT));
+        Ok(())
+    }
+}
+
+/// Keeps the keys that are put with `lease=` alive; `Client.lease` creates it. Any thread may use it.
+///
+/// It is renewed in the background, without the GIL. Leaving its `with` block revokes it, and so does
+/// garbage collection: keep a reference for as long as the keys should exist.
+#[pyclass(frozen, module = "distkv", weakref)]
+pub struct Lease {
+    handle: Arc<Handle<api::Lease>>,
+    /// Keeps the client open.
+    client: Client,
+    /// The lease's id, which another process may pass as `lease=` or to `Client.revoke_lease`.
+    #[pyo3(get)]
+    pub id: u64,
+    /// The lease's TTL in seconds.
+    #[pyo3(get)]
+    ttl: f64,
+}
+
+#[pymethods]
+impl Lease {
+    /// Whether the lease may have ended: it was revoked, its client was closed, or no renewal was
+    /// confirmed for a whole TTL. Once true, it stays true.
+    #[getter]
+    fn lost(&self, py: Python<'_>) -> PyResult<bool> {
+        guard(py, || Ok(get(py, &self.handle)?.is_lost()))
+    }
+
+    /// Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`.
+    #[pyo3(signature = (timeout=None))]
+    fn wait_lost(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
+        guard(py, || {
+            let timeout = convert::options(py, timeout)?.timeout;
+            let lease = get(py, &self.handle)?;
+            Ok(lease.is_lost() || wait_for(py, timeout, move || lease.lost())?.is_some())
+        })
+    }
+
+    /// Ends the lease and waits until its keys are deleted. Revoking twice is not an error.
+    fn revoke<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let lease = get(py, &self.handle)?;
+            self.client.run(py, move || lease.revoke(), |py, ()| Ok(py.None()))
+        })
+    }
+
+    fn __enter__(slf: Py<Self>, py: Python<'_>) -> PyResult<Py<Self>> {
+        guard(py, || raise(py, slf.get().handle.check()).map(|()| slf))
+    }
+
+    #[pyo3(signature = (*exception))]
+    fn __exit__(&self, py: Python<'_>, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
+        guard(py, || exit(&self.handle, exception, api::Lease::revoke))
+    }
+
+    /// A future that completes when the lease is lost, for `distkv.aio`.
+    fn _lost<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let lease = get(py, &self.handle)?;
+            self.client.run(py, move || lease.lost(), |py, ()| Ok(py.None()))
+        })
+    }
+
+    fn __repr__(&self) -> String {
+        format!("<distkv.Lease id={} ttl={}>", self.id, self.ttl)
+    }
+}
+
+/// Ends a lease or lock at the end of its `with` block.
+///
+/// It does nothing in a forked child, where the parent is the owner, or after the client was closed. A failure never
+/// replaces the block's own exception, because the TTL ends the lease or lock anyway.
+///
+/// # Errors
+/// Those of `end`; `KeyboardInterrupt`.
+pub fn exit<R: Resource, T: Send + 'static>(
+    handle: &Handle<R>,
+    exception: &Bound<'_, PyTuple>,
+    end: fn(&R) -> Op<T>,
+) -> PyResult<()> {
+    let py = exception.py();
+    let Ok(resource) = handle.get() else { return Ok(()) };
+    let Err(error) = wait(py, move || end(&resource)) else { return Ok(()) };
+    let errors = py.import("distkv._errors")?;
+    let ignored = match exception.iter().any(|item| !item.is_none()) {
+        true => errors.getattr("Error")?,
+        false => errors.getattr("ClosedError")?,
+    };
+    if error.is_instance(py, &ignored) { Ok(()) } else { Err(error) }
+}
+
+#[pymethods]
+impl Client {
+    /// Creates a `Lease`. Its keys are deleted when it is revoked, or `ttl` after its last renewal.
+    ///
+    /// ttl: seconds or a timedelta, at least 0.1 seconds.
+    ///
+    ///     >>> with db.lease(ttl=10) as lease:
+    ///     ...     revision = db.put("workers/a", "10.0.0.1:80", lease=lease)
+    ///     >>> "workers/a" in db
+    ///     False
+    #[pyo3(
+        signature = (ttl=DEFAULT_TTL, *, timeout=None),
+        text_signature = "($self, ttl=10.0, *, timeout=None)"
+    )]
+    fn lease<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let (options, client) = (convert::options(py, timeout)?, self.share());
+            self.call(
+                py,
+                move |client| client.lease(ttl, options),
+                move |py, lease| {
+                    let (id, ttl) = (lease.id().0, lease.ttl().as_secs_f64());
+                    object(py, Lease { handle: Handle::new(lease), client, id, ttl })
+                },
+            )
+        })
+    }
+
+    /// Revokes a lease of any process, given its id, and waits until its keys are deleted. Revoking a lease
+    /// that has ended is not an error.
+    #[pyo3(signature = (lease, *, timeout=None))]
+    fn revoke_lease<'py>(
+        &self,
+        py: Python<'py>,
+        lease: &Bound<'py, PyAny>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let (id, options) = (expiry::lease(lease)?, convert::options(py, timeout)?);
+            self.call(py, move |client| client.revoke_lease(id, options), |py, ()| Ok(py.None()))
+        })
+    }
+}

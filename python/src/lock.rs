@@ -1,0 +1,220 @@
+//! `distkv.Lock`, and the methods of `distkv.Client` for locks and elections.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kvcore::api::{self, Fence, Result};
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyTuple};
+
+use crate::client::{Client, number, object};
+use crate::convert;
+use crate::errors::{guard, raise};
+use crate::expiry::{self, DEFAULT_TTL};
+use crate::handle::{Handle, Resource, get};
+use crate::lease::{SHUTDOWN_WAIT, exit};
+use crate::wait::wait_for;
+
+impl Resource for api::Lock {
+    const NAME: &'static str = "lock";
+    const LOGS: bool = false;
+
+    fn close(&self) -> Result<()> {
+        drop(self.release().wait_for(SHUTDOWN_WAIT));
+        Ok(())
+    }
+}
+
+/// An acquired lock, or the leadership of an election; `Client.lock`, `try_lock` and `campaign` return it.
+/// Any thread may use it.
+///
+/// It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so does
+/// garbage collection: keep a reference. It can be lost at any time, so pass it as `fence=` to the writes that
+/// it protects.
+#[pyclass(frozen, module = "distkv", weakref)]
+pub struct Lock {
+    handle: Arc<Handle<api::Lock>>,
+    /// Keeps the client open.
+    client: Client,
+    /// Kept outside the handle, because it stays valid as data in a forked child.
+    pub fence: Fence,
+}
+
+impl Lock {
+    fn new(client: Client, lock: api::Lock) -> Lock {
+        Lock { fence: lock.fence(), handle: Handle::new(lock), client }
+    }
+}
+
+#[pymethods]
+impl Lock {
+    /// The fencing token, which is greater than that of every earlier holder.
+    #[getter]
+    fn token(&self) -> api::Revision {
+        self.fence.token
+    }
+
+    /// The lock as a `Fence`: plain data that another process can pass as `fence=`.
+    #[getter]
+    fn fence<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || expiry::fence_record(py, &self.fence))
+    }
+
+    /// Whether the lock may have been lost: it was released, its client was closed, or no renewal was
+    /// confirmed for a whole TTL. Once true, it stays true.
+    #[getter]
+    fn lost(&self, py: Python<'_>) -> PyResult<bool> {
+        guard(py, || Ok(get(py, &self.handle)?.is_lost()))
+    }
+
+    /// Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`.
+    #[pyo3(signature = (timeout=None))]
+    fn wait_lost(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
+        guard(py, || {
+            let timeout = convert::options(py, timeout)?.timeout;
+            let lock = get(py, &self.handle)?;
+            Ok(lock.is_lost() || wait_for(py, timeout, move || lock.lost())?.is_some())
+        })
+    }
+
+    /// Releases the lock, and returns whether it was still held.
+    fn release<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let lock = get(py, &self.handle)?;
+            self.client.run(py, move || lock.release(), number)
+        })
+    }
+
+    /// Gives up the leadership of an election; the same as `release`.
+    fn resign<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        self.release(py)
+    }
+
+    fn __enter__(slf: Py<Self>, py: Python<'_>) -> PyResult<Py<Self>> {
+        guard(py, || raise(py, slf.get().handle.check()).map(|()| slf))
+    }
+
+    #[pyo3(signature = (*exception))]
+    fn __exit__(&self, py: Python<'_>, exception: &Bound<'_, PyTuple>) -> PyResult<()> {
+        guard(py, || exit(&self.handle, exception, api::Lock::release))
+    }
+
+    /// A future that completes when the lock is lost, for `distkv.aio`.
+    fn _lost<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let lock = get(py, &self.handle)?;
+            self.client.run(py, move || lock.lost(), |py, ()| Ok(py.None()))
+        })
+    }
+
+    fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
+        let key = PyBytes::new(py, &self.fence.key).repr()?;
+        Ok(format!("<distkv.Lock key={key} token={}>", self.fence.token))
+    }
+}
+
+#[pymethods]
+impl Client {
+    /// Waits for a lock and returns it as a `Lock`. Locks are not reentrant.
+    ///
+    /// ttl: how long the lock outlasts a holder that has crashed; seconds or a timedelta, at least 0.1 seconds.
+    /// timeout: seconds to wait, then ConflictError. None: no limit.
+    ///
+    ///     >>> with db.lock("reindex", ttl=10) as lock:
+    ///     ...     revision = db.put("index/state", "done", fence=lock)
+    #[pyo3(
+        signature = (name, *, ttl=DEFAULT_TTL, timeout=None),
+        text_signature = "($self, name, *, ttl=10.0, timeout=None)"
+    )]
+    fn lock<'py>(
+        &self,
+        py: Python<'py>,
+        name: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let (name, client) = (convert::bytes("name", name)?, self.share());
+            let wait = convert::options(py, timeout)?.timeout;
+            self.call(
+                py,
+                move |client| client.lock(name, ttl, wait),
+                move |py, lock| object(py, Lock::new(client, lock)),
+            )
+        })
+    }
+
+    /// Like `lock`, but returns None instead of waiting if the lock is held.
+    ///
+    ///     >>> with db.try_lock("reindex"):
+    ///     ...     db.try_lock("reindex") is None
+    ///     True
+    #[pyo3(
+        signature = (name, *, ttl=DEFAULT_TTL),
+        text_signature = "($self, name, *, ttl=10.0)"
+    )]
+    fn try_lock<'py>(
+        &self,
+        py: Python<'py>,
+        name: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let (name, client) = (convert::bytes("name", name)?, self.share());
+            self.call(
+                py,
+                move |client| client.try_lock(name, ttl),
+                move |py, lock| object(py, lock.map(|lock| Lock::new(client, lock))),
+            )
+        })
+    }
+
+    /// Waits until elected, and returns the leadership as a `Lock`. `value`, usually the candidate's address,
+    /// is what `leader` and `observe` report. `ttl` and `timeout` are as for `lock`.
+    ///
+    ///     >>> leadership = db.campaign("scheduler", "10.0.0.1:80")
+    ///     >>> db.leader("scheduler").value
+    ///     b'10.0.0.1:80'
+    ///     >>> leadership.resign(), db.leader("scheduler")
+    ///     (True, None)
+    #[pyo3(
+        signature = (name, value, *, ttl=DEFAULT_TTL, timeout=None),
+        text_signature = "($self, name, value, *, ttl=10.0, timeout=None)"
+    )]
+    fn campaign<'py>(
+        &self,
+        py: Python<'py>,
+        name: &Bound<'py, PyAny>,
+        value: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let (name, value) = (convert::bytes("name", name)?, convert::bytes("value", value)?);
+            let (wait, client) = (convert::options(py, timeout)?.timeout, self.share());
+            self.call(
+                py,
+                move |client| client.campaign(name, value, ttl, wait),
+                move |py, lock| object(py, Lock::new(client, lock)),
+            )
+        })
+    }
+
+    /// Returns the leader of an election as an `Entry` whose revision is its token, or None if there is none.
+    #[pyo3(signature = (name, *, timeout=None))]
+    fn leader<'py>(
+        &self,
+        py: Python<'py>,
+        name: &Bound<'py, PyAny>,
+        timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let (name, options) = (convert::bytes("name", name)?, convert::options(py, timeout)?);
+            self.call(
+                py,
+                move |client| client.leader(name, options),
+                |py, entry| object(py, entry.map(|entry| convert::entry(py, &entry)).transpose()?),
+            )
+        })
+    }
+}
