@@ -1,7 +1,7 @@
 """One cluster of four programs, in Python, C++, Kotlin and Swift, each with a node inside.
 
 They work off a queue that the cluster keeps. When a third of the jobs is done, one of the four is killed in the middle of a job,
-which another one does when the lease is over. A picture shows how far each job is, a table who did how many.
+which another one does when the job's lock expires. A picture shows how far each job is, a table who did how many.
 
 Exit status: 0 if each job was done once, else 1.
 """
@@ -31,6 +31,7 @@ WORKERS = {
     "Swift": [f"{ROOT}/scripts/swift.sh", f"{BUILT}/swift/debug/worker"],
 }
 ENDS_WITHIN = 30.0
+PROGRESS_WITHIN = 60.0
 
 
 @dataclass
@@ -80,9 +81,9 @@ def run(home: Path, languages: Sequence[str], jobs: int) -> Result:
             say(". is open, p taken by Python, P done by Python")
             began = time.monotonic()
             client.put_many({f"job/{n:03}": "open" for n in range(jobs)})
-            client.put("start", "now")
-            killed = watch(client, members, cluster)
+            killed = watch(client, members, cluster, jobs)
             seconds = time.monotonic() - began
+            client.put("stop", "now")
             done = Counter(state.decode().removeprefix("done by ") for _, state in client.scan(prefix="job/"))
         left = [member for member in cluster if member is not killed]
         # None may end before all are through: they are a majority only together.
@@ -92,28 +93,27 @@ def run(home: Path, languages: Sequence[str], jobs: int) -> Result:
     return Result(jobs, done, counted, killed.name if killed else None, seconds)
 
 
-def watch(client: distkv.Client, members: Members, cluster: Sequence[Member]) -> Member | None:
-    """Shows how far the jobs are until all are done. Meanwhile kills a member that is in the middle of one; which."""
+def watch(client: distkv.Client, members: Members, cluster: Sequence[Member], count: int) -> Member | None:
+    """Shows progress until `count` jobs are done. Kills one member during a job, and returns that member."""
     killed: Member | None = None
-    before: dict[bytes, str] = {}
-    shown = 0.0
-    while True:
-        jobs = {key: state.decode() for key, state in client.scan(prefix="job/")}
-        done = sum(state.startswith("done") for state in jobs.values())
-        if time.monotonic() - shown > 0.5 or done == len(jobs):
-            say("".join(letter(state) for state in jobs.values()))
-            shown = time.monotonic()
-        if done == len(jobs):
-            return killed
-        just_taken = [key for key in jobs if jobs[key].startswith("taken") and jobs[key] != before.get(key)]
-        # Of two members neither could go on without the other.
-        if killed is None and len(cluster) > 2 and just_taken and 3 * done >= len(jobs):
-            job = just_taken[-1]
-            killed = next(member for member in cluster if jobs[job] == f"taken by {member.name}")
-            members.kill(killed)
-            say(f"killed {killed.name}, which had just taken {job.decode()}")
-        before = jobs
-        time.sleep(0.05)
+    jobs: dict[bytes, str] = {}
+    done, shown = 0, 0.0
+    with client.watch(prefix="job/", initial=True) as events:
+        while done < count:
+            event = events.next(timeout=PROGRESS_WITHIN)
+            if event is None:
+                raise MemberFailed(f"no job has changed for {PROGRESS_WITHIN:.0f} seconds")
+            state = jobs[event.key] = (event.value or b"open").decode()
+            done = sum(state.startswith("done") for state in jobs.values())
+            if len(jobs) == count and (time.monotonic() - shown > 0.5 or done == count):
+                say("".join(letter(jobs[key]) for key in sorted(jobs)))
+                shown = time.monotonic()
+            # Of two members neither could go on without the other.
+            if killed is None and len(cluster) > 2 and state.startswith("taken") and 3 * done >= count:
+                killed = next(member for member in cluster if state == f"taken by {member.name}")
+                members.kill(killed)
+                say(f"killed {killed.name}, which had just taken {event.key.decode()}")
+    return killed
 
 
 def letter(state: str) -> str:

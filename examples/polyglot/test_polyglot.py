@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-import time
 from collections import Counter
 from pathlib import Path
 
@@ -21,9 +20,17 @@ def test_a_worker_does_what_is_left_and_counts_what_it_did(language: str, tmp_pa
     with Members(tmp_path) as members:
         worker = members.start(language, polyglot.worker(language))
         with distkv.connect(worker.address, timeout=30) as db:
-            db.put_many({f"job/{n}": "open" for n in range(9)} | {"job/left": "taken by nobody"})
-            db.put("start", "now")
-            finish_for(language, db)
+            # The holder of this lock stops renewing it, so only the lock's expiry tells the worker to take the job.
+            with distkv.connect(worker.address, timeout=30) as crashed:
+                lock = crashed.lock("job/left", ttl=5)
+                db.put("job/left", "taken by nobody")
+            with db.watch(prefix="job/") as events:
+                db.put_many({f"job/{n}": "open" for n in range(9)})
+                take_over_one_job(language, db, events)
+                while any(not state.startswith(b"done") for _, state in db.scan(prefix="job/")):
+                    assert events.next(timeout=60)
+            assert lock.lost
+            db.put("stop", "now")
             said = first_line(worker.process, 60)
             jobs = sorted(state.decode() for _, state in db.scan(prefix="job/"))
         worker.process.communicate(timeout=60)
@@ -32,18 +39,16 @@ def test_a_worker_does_what_is_left_and_counts_what_it_did(language: str, tmp_pa
     assert worker.process.returncode == 0
 
 
-def finish_for(worker: str, db: distkv.Client) -> None:
-    """Does a job that a worker is in the middle of, as others would after its lease."""
-    until = time.monotonic() + 60
-    while time.monotonic() < until:
-        for key in db.scan(prefix="job/", keys_only=True):
-            job = db.get_entry(key)
-            if job and job.value.decode() == f"taken by {worker}":
-                try:
-                    db.put(key, "done by another", if_revision=job.revision)
-                    return
-                except distkv.ConflictError:
-                    pass  # it was done at that moment
+def take_over_one_job(worker: str, db: distkv.Client, events: distkv.Watch) -> None:
+    """Breaks the lock of a job in progress and completes the job, as another worker would after the lock's TTL."""
+    while event := events.next(timeout=60):
+        if event.value == f"taken by {worker}".encode():
+            unchanged = distkv.Check.revision(event.key, event.revision)
+            try:
+                db.commit([unchanged], [("delete", b"_locks/" + event.key), ("put", event.key, "done by another")])
+                return
+            except distkv.ConflictError:
+                pass  # the worker has completed it
     raise AssertionError(f"{worker} took no job")
 
 

@@ -1,12 +1,9 @@
-"""A worker of a job queue, and at the same time a member of the cluster that holds the queue.
+"""A job queue worker that is also a member of the cluster that stores the queue.
 
     worker.py DIRECTORY [MEMBER...]
 
-Each job is a key, whose value says how far it is: `open`, `taken by Python`, `done by Python`. A worker changes that only if
-nobody has since it looked, so no job has two takers. A job that stays taken for longer than a lease is free again: its worker
-is gone, or so slow that its `done` will come too late to count.
-
-The same program, with the same names, stands beside this one in C++, Kotlin and Swift.
+The worker watches for jobs, locks one, and writes its result fenced by the lock. README.md describes the protocol. The
+C++, Kotlin and Swift workers are the same program.
 """
 
 import sys
@@ -15,49 +12,55 @@ import time
 import distkv
 
 NAME = "Python"
-LEASE = 3.0  # seconds; a job takes much less
+LOCK_TTL = 3.0  # seconds until the job of a crashed worker is free again
 
 
 def main() -> None:
     directory, *members = sys.argv[1:]
     with distkv.Node(directory, join=members) as node, node.client() as db:
         print(f"ready node={node.id} listen={node.address} cluster={node.cluster}", flush=True)
-        while db.get("start") is None:  # put when all jobs are there
-            time.sleep(0.05)
         print(f"{NAME} did {work(db)} jobs", flush=True)
-        # The others need this member for as long as they work; Enter, or the end of the input, ends it.
+        # The other workers need this member until they finish. Enter, or the end of the input, stops it.
         sys.stdin.readline()
 
 
 def work(db: distkv.Client) -> int:
-    """Does jobs until all are done. How many this worker did."""
+    """Does jobs until the key `stop` exists. Returns how many this worker did."""
     mine = 0
-    seen: dict[tuple[bytes, int], float] = {}  # since when a job is as it is
-    unfinished = True
-    while unfinished:
-        unfinished = False
-        for key in db.scan(prefix="job/", keys_only=True):
-            job = db.get_entry(key)
-            if job is None or job.value.startswith(b"done"):
-                continue
-            unfinished = True
-            since = seen.setdefault((key, job.revision), time.monotonic())
-            if job.value == b"open" or time.monotonic() - since > LEASE:
-                taken = change(db, key, job.revision, "taken")
-                if taken is not None:
-                    time.sleep(0.2)  # Here the job would be done.
-                    if change(db, key, taken, "done") is not None:
-                        mine += 1
-        time.sleep(0.05)
+    with db.watch(prefix="", initial=True) as events:
+        for event in events:
+            if event.key == b"stop":
+                break
+            # A job may be available when it changes, and when its lock is released or expires.
+            job = event.key.removeprefix(b"_locks/")
+            if job.startswith(b"job/") and attempt(db, job):
+                mine += 1
     return mine
 
 
-def change(db: distkv.Client, key: bytes, revision: int, state: str) -> int | None:
-    """Writes how far a job is, if it is still as it was at this revision. The new one, or None if it is not."""
-    try:
-        return db.put(key, f"{state} by {NAME}", if_revision=revision)
-    except distkv.ConflictError:
-        return None
+def attempt(db: distkv.Client, job: bytes) -> bool:
+    """Does a job unless it is done or locked. Returns whether this worker completed it."""
+    if not pending(db, job):
+        return False
+    lock = db.try_lock(job, ttl=LOCK_TTL)
+    if lock is None:
+        return False
+    with lock:
+        if not pending(db, job):  # another worker completed it just before
+            return False
+        try:
+            db.put(job, f"taken by {NAME}", fence=lock)
+            time.sleep(0.2)  # the job itself
+            db.put(job, f"done by {NAME}", fence=lock)
+        except distkv.ConflictError:
+            return False  # the lock was lost
+    return True
+
+
+def pending(db: distkv.Client, job: bytes) -> bool:
+    """Whether the job exists and is not done."""
+    state = db.get(job)
+    return state is not None and not state.startswith(b"done")
 
 
 if __name__ == "__main__":
