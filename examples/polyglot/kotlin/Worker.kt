@@ -1,65 +1,62 @@
 /**
- * A worker of a job queue, and at the same time a member of the cluster that holds the queue.
+ * A job queue worker that is also a member of the cluster that stores the queue.
  *
  *     WorkerKt DIRECTORY [MEMBER...]
  *
- * Each job is a key, whose value says how far it is: `open`, `taken by Kotlin`, `done by Kotlin`. A worker changes that only if
- * nobody has since it looked, so no job has two takers. A job that stays taken for longer than a lease is free again: its
- * worker is gone, or so slow that its `done` will come too late to count.
- *
- * The same program, with the same names, stands beside this one in Python, C++ and Swift.
+ * The worker watches for jobs, locks one, and writes its result fenced by the lock. ../README.md describes the protocol. The
+ * Python, C++ and Swift workers are the same program.
  */
 
 import io.distkv.Client
 import io.distkv.DistkvException
 import io.distkv.Node
 import kotlinx.coroutines.delay
+import kotlinx.coroutines.flow.count
+import kotlinx.coroutines.flow.map
+import kotlinx.coroutines.flow.takeWhile
 import kotlinx.coroutines.runBlocking
 import kotlin.time.Duration.Companion.milliseconds
 import kotlin.time.Duration.Companion.seconds
-import kotlin.time.TimeSource
 
 const val NAME = "Kotlin"
-val LEASE = 3.seconds // a job takes much less
+val LOCK_TTL = 3.seconds // until the job of a crashed worker is free again
 
 fun main(arguments: Array<String>) = runBlocking<Unit> {
     Node.start(arguments[0], join = arguments.drop(1)).use { node ->
         val db = node.client()
         println("ready node=${node.id} listen=${node.address} cluster=${node.cluster}")
-        while (db.get("start") == null) delay(50.milliseconds) // put when all jobs are there
         println("$NAME did ${work(db)} jobs")
-        // The others need this member for as long as they work; Enter, or the end of the input, ends it.
+        // The other workers need this member until they finish. Enter, or the end of the input, stops it.
         readlnOrNull()
     }
 }
 
-/** Does jobs until all are done. How many this worker did. */
-suspend fun work(db: Client): Int {
-    var mine = 0
-    val seen = mutableMapOf<Pair<String, Long>, TimeSource.Monotonic.ValueTimeMark>() // since when a job is as it is
-    do {
-        var unfinished = false
-        db.scan("job/", keysOnly = true).collect { (key) ->
-            val job = db.getEntry(key) ?: return@collect
-            val state = job.value.decodeToString()
-            if (state.startsWith("done")) return@collect
-            unfinished = true
-            val since = seen.getOrPut(key.decodeToString() to job.revision) { TimeSource.Monotonic.markNow() }
-            if (state == "open" || since.elapsedNow() > LEASE) {
-                val taken = change(db, key, job.revision, "taken") ?: return@collect
-                delay(200.milliseconds) // Here the job would be done.
-                if (change(db, key, taken, "done") != null) mine++
-            }
-        }
-        delay(50.milliseconds)
-    } while (unfinished)
-    return mine
+/** Does jobs until the key `stop` exists. Returns how many this worker did. */
+suspend fun work(db: Client): Int = db.watch(prefix = "", initial = true).use { watch ->
+    watch.events
+        .map { it.key.decodeToString() }
+        .takeWhile { it != "stop" }
+        // A job may be available when it changes, and when its lock is released or expires.
+        .map { it.removePrefix("_locks/") }
+        .count { job -> job.startsWith("job/") && attempt(db, job) }
 }
 
-/** Writes how far a job is, if it is still as it was at this revision. The new one, or null if it is not. */
-suspend fun change(db: Client, key: ByteArray, revision: Long, state: String): Long? =
+/** Does a job unless it is done or locked. Returns whether this worker completed it. */
+suspend fun attempt(db: Client, job: String): Boolean {
+    if (!pending(db, job)) return false
+    val lock = db.tryLock(job, LOCK_TTL) ?: return false
     try {
-        db.put(key, "$state by $NAME", ifRevision = revision)
+        if (!pending(db, job)) return false // another worker completed it just before
+        db.put(job, "taken by $NAME", fence = lock)
+        delay(200.milliseconds) // the job itself
+        db.put(job, "done by $NAME", fence = lock)
+        return true
     } catch (_: DistkvException.Conflict) {
-        null
+        return false // the lock was lost
+    } finally {
+        lock.release()
     }
+}
+
+/** Whether the job exists and is not done. */
+suspend fun pending(db: Client, job: String): Boolean = db.get(job)?.decodeToString()?.startsWith("done") == false
