@@ -25,6 +25,8 @@ use crate::Input;
 use crate::arguments::{Keys, address, change, count_call, slice, text};
 use crate::settings::set;
 
+#[path = "abi_coordination.rs"]
+mod coordination;
 #[path = "abi_transactions.rs"]
 mod transactions;
 
@@ -137,6 +139,9 @@ impl Handles {
         let step = input.byte();
         if step >= 224 {
             return self.transact(input);
+        }
+        if step >= 192 {
+            return self.coordinate(input);
         }
         match step % 16 {
             0 => self.options.push(distkv_options_new()),

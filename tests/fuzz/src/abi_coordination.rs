@@ -1,0 +1,123 @@
+//! The calls of the C ABI for TTLs, leases, locks, elections and watches.
+//!
+//! Each handle is freed within its step and each wait has a short limit, so that no later step waits for ever.
+
+use std::ptr;
+
+use distkv_abi::election::*;
+use distkv_abi::error::DISTKV_OK;
+use distkv_abi::event::*;
+use distkv_abi::lease::*;
+use distkv_abi::lock::*;
+use distkv_abi::ttl::*;
+use distkv_abi::watch::*;
+
+use super::{Handles, code, keep, pick};
+use crate::Input;
+use crate::arguments::slice;
+
+impl Handles {
+    pub(super) fn coordinate(&mut self, input: &mut Input<'_>) {
+        match input.byte() % 4 {
+            0 => self.expire(input),
+            1 => self.lease(input),
+            2 => self.lock(input),
+            _ => self.watch(input),
+        }
+    }
+
+    fn expire(&mut self, input: &mut Input<'_>) {
+        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let (key, number) = (slice(input), input.number());
+        let error = match input.byte() % 8 {
+            0 => distkv_options_set_ttl_ms(options, number),
+            1 => distkv_options_set_lease(options, number),
+            2 => distkv_options_set_fence(options, distkv_fence { key, token: number }),
+            3 => distkv_batch_put_ttl(pick(&self.batches, input), key, slice(input), number),
+            4 => distkv_client_set_ttl(client, key, number, options, ptr::null_mut()),
+            5 => distkv_client_clear_ttl(client, key, options, ptr::null_mut()),
+            6 => distkv_client_revoke_lease(client, number, options),
+            _ => return self.futures.push(distkv_client_ttl_async(client, key, options)),
+        };
+        code(error);
+    }
+
+    fn lease(&mut self, input: &mut Input<'_>) {
+        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let mut lease = ptr::null_mut();
+        let created = code(distkv_client_lease(client, input.number(), options, &raw mut lease));
+        let id = distkv_lease_id(lease);
+        assert_eq!(created == DISTKV_OK, id != 0);
+        for _ in 0..input.byte() % 8 {
+            match input.byte() % 6 {
+                0 => drop(code(distkv_options_set_lease(options, id))),
+                1 => {
+                    let batch = pick(&self.batches, input);
+                    code(distkv_batch_put_lease(batch, slice(input), slice(input), id));
+                }
+                2 => drop(code(distkv_lease_wait_lost(lease, 1, ptr::null_mut()))),
+                3 => self.futures.push(distkv_lease_wait_lost_async(lease)),
+                4 => self.futures.push(distkv_lease_revoke_async(lease)),
+                _ => self.change(input),
+            }
+        }
+        distkv_lease_free(lease);
+    }
+
+    fn lock(&mut self, input: &mut Input<'_>) {
+        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let (name, ttl_ms, mut lock) = (slice(input), input.number(), ptr::null_mut());
+        let wait_ms = u32::from(input.byte() % 32) + 1;
+        code(match input.byte() % 3 {
+            0 => distkv_client_lock(client, name, ttl_ms, wait_ms, &raw mut lock),
+            1 => distkv_client_try_lock(client, name, ttl_ms, &raw mut lock),
+            _ => distkv_client_campaign(client, name, slice(input), ttl_ms, wait_ms, &raw mut lock),
+        });
+        assert_eq!(lock.is_null(), distkv_lock_token(lock) == 0);
+        for _ in 0..input.byte() % 8 {
+            match input.byte() % 6 {
+                0 => drop(code(distkv_options_set_fence(options, distkv_lock_fence(lock)))),
+                1 => drop(code(distkv_lock_wait_lost(lock, 1, ptr::null_mut()))),
+                2 => self.futures.push(distkv_lock_release_async(lock)),
+                3 => self.futures.push(distkv_client_leader_async(client, name, options)),
+                4 => self.futures.push(distkv_client_lock_async(client, name, ttl_ms, wait_ms)),
+                _ => self.change(input),
+            }
+        }
+        distkv_lock_free(lock);
+    }
+
+    fn watch(&mut self, input: &mut Input<'_>) {
+        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let mut watch = ptr::null_mut();
+        code(match input.byte() % 6 {
+            0 => distkv_options_set_key(options, slice(input)),
+            1 => distkv_options_set_cursor(options, slice(input)),
+            2 => distkv_options_set_initial(options, input.flag()),
+            3 => distkv_options_set_mark_synced(options, input.flag()),
+            4 => distkv_client_observe(client, slice(input), options, &raw mut watch),
+            _ => distkv_client_watch(client, options, &raw mut watch),
+        });
+        for _ in 0..input.byte() % 8 {
+            let (mut event, mut cursor) = (ptr::null_mut(), ptr::null_mut());
+            match input.byte() % 6 {
+                0 => drop(code(distkv_watch_next(watch, 1, &raw mut event))),
+                1 => drop(code(distkv_watch_try_next(watch, &raw mut event))),
+                2 => self.futures.push(distkv_watch_ready_async(watch)),
+                3 => {
+                    let error = distkv_watch_cursor(watch, &raw mut cursor);
+                    keep(&mut self.values, cursor, error);
+                }
+                4 => drop(code(distkv_watch_close(watch))),
+                _ => self.change(input),
+            }
+            if !event.is_null() {
+                assert_eq!(distkv_event_synced(event), distkv_event_key(event).len == 0);
+                assert!(!distkv_event_deleted(event) || distkv_event_value(event).len == 0);
+                code(distkv_options_set_cursor(options, distkv_event_cursor(event)));
+            }
+            distkv_event_free(event);
+        }
+        distkv_watch_free(watch);
+    }
+}
