@@ -18,7 +18,7 @@ use crate::machine;
 use crate::nodes::{PARTITIONS, partition};
 
 /// How long one call may take: a write that takes longer may be done at any time.
-const CALL: Duration = Duration::from_secs(2);
+pub const CALL: Duration = Duration::from_secs(2);
 /// For so long the same keys are used; then all goes on with new ones, so that what is to be judged stays short.
 const ROUND: Duration = Duration::from_secs(10);
 /// For so long nobody calls at the beginning of every third round: groups in which nothing happens become quiet, and are to

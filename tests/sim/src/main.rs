@@ -9,6 +9,7 @@
 
 mod checks;
 mod clients;
+mod coordination;
 mod faults;
 mod machine;
 mod nodes;

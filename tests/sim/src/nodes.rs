@@ -13,8 +13,8 @@ use crate::machine::{self, HostId};
 
 /// Partitions of the cluster.
 pub const PARTITIONS: u16 = 4;
-/// The last partition, to which no transaction writes. An aborted transaction uses up revisions, so only here does the
-/// revision equal the number of changes.
+/// The last partition, to which no transaction or coordination workload writes. Aborted transactions and expiry use up
+/// revisions, so only here does the revision equal the number of recorded changes.
 pub const PLAIN_PARTITION: usize = PARTITIONS as usize - 1;
 const PORT: u16 = 7400;
 const MIB: u64 = 1 << 20;
@@ -39,6 +39,23 @@ pub struct Seat {
     pub bootstrap_expect: Option<u16>,
     /// Draws the election timeout of each start; without it the default holds.
     timeouts: Option<StdRng>,
+}
+
+/// Gives other threads access to the current node of a host.
+#[derive(Clone)]
+pub struct NodeHandle {
+    pub host: HostId,
+    life: Arc<Mutex<Life>>,
+}
+
+impl NodeHandle {
+    /// The node, if it serves.
+    pub fn node(&self) -> Option<Node> {
+        match &*self.life.lock().unwrap() {
+            Life::Up(node) => Some(node.clone()),
+            _ => None,
+        }
+    }
 }
 
 /// Where the node of a host is dialled.
@@ -121,10 +138,11 @@ impl Seat {
 
     /// The node, if it serves.
     pub fn node(&self) -> Option<Node> {
-        match &*self.life() {
-            Life::Up(node) => Some(node.clone()),
-            _ => None,
-        }
+        self.handle().node()
+    }
+
+    pub fn handle(&self) -> NodeHandle {
+        NodeHandle { host: self.host, life: self.life.clone() }
     }
 
     pub fn is_down(&self) -> bool {

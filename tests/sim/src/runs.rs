@@ -95,6 +95,7 @@ struct Sum {
     identified: usize,
     faults: BTreeMap<String, u64>,
     transactions: BTreeMap<String, u64>,
+    coordination: BTreeMap<String, u64>,
     failed: BTreeSet<u64>,
     /// The hashes of all stories.
     traces: BTreeMap<u64, String>,
@@ -115,6 +116,9 @@ impl Sum {
                 }
                 for (outcome, count) in told.transactions {
                     *self.transactions.entry(outcome).or_default() += count;
+                }
+                for (what, count) in told.coordination {
+                    *self.coordination.entry(what).or_default() += count;
                 }
                 told.violation
             }
@@ -185,7 +189,11 @@ impl std::fmt::Display for Sum {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let hours = self.simulated.as_secs_f64() / 3600.0;
         writeln!(f, "{} seeds, {hours:.1} simulated hours", self.seeds)?;
-        for (title, counts) in [("faults", &self.faults), ("transactions", &self.transactions)] {
+        for (title, counts) in [
+            ("faults", &self.faults),
+            ("transactions", &self.transactions),
+            ("coordination", &self.coordination),
+        ] {
             let counts = counts.iter().map(|(kind, count)| format!("{kind} {count}"));
             writeln!(f, "{title}: {}", counts.collect::<Vec<_>>().join(", "))?;
         }

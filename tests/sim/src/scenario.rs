@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Options;
 use crate::clients::{Callers, Seen, connect, keys, number};
+use crate::coordination::Coordination;
 use crate::faults::Trouble;
 use crate::machine::{self, HostId};
 use crate::nodes::{PARTITIONS, Seat, address};
@@ -39,6 +40,8 @@ pub struct Told {
     pub faults: BTreeMap<String, u64>,
     /// The operations of the transaction workloads, by outcome.
     pub transactions: BTreeMap<String, u64>,
+    /// What the coordination workloads did.
+    pub coordination: BTreeMap<String, u64>,
     /// What was wrong.
     pub violation: Option<String>,
 }
@@ -69,6 +72,7 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let client = connect(&endpoints.join(","));
     wait(RECOVERY, || whole(&seats, &client))?;
 
+    let mut coordination = Coordination::start(&endpoints, &seats, seed);
     let callers = Callers::start(CALLERS, &endpoints, seed);
     let mut transactions = Transactions::new(&endpoints, seed);
     transactions.start();
@@ -98,7 +102,9 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
         })?;
         wait(transactions::LIMIT, || transactions.progressed())
     });
+    let recovered = recovered.and_then(|()| coordination.await_progress());
     transactions.stop();
+    coordination.stop();
     callers.stop();
     let recovered = recovered.and_then(|()| transactions.check_locks(&seats, &client));
     transactions.join();
@@ -110,6 +116,9 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     checks::linearizable(&seen)?;
     recovered?;
 
+    let coordinated = coordination.check(&client);
+    told.coordination = coordination.counts();
+    coordinated?;
     transactions.check(&client)?;
     let last = look_again(&client, &mut seen)?;
     checks::linearizable(&seen)?;

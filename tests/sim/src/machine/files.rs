@@ -15,6 +15,9 @@ use super::threads::{self, Reason};
 use super::{HostId, Machine, with};
 
 const ROOT: &str = "/sim/";
+const BOOT_ID: &CStr = c"/proc/sys/kernel/random/boot_id";
+/// Simulated hosts have none. The real file would make a run depend on the machine.
+const TIME_NAMESPACE: &CStr = c"/proc/self/timens_offsets";
 
 /// Which descriptors are the machine's, a bit each, so that no other one has to be looked up.
 static OURS: [AtomicU64; 1024] = [const { AtomicU64::new(0) }; 1024];
@@ -112,8 +115,24 @@ fn open_inside(host: HostId, path: &str, flags: c_int) -> Result<c_int, c_int> {
     Ok(describe(thing))
 }
 
+/// Opens an in-memory file with the boot id of this thread's host. Disk faults do not affect it.
+fn open_boot_id() -> c_int {
+    let text = with(|machine| machine.hosts[here(machine)].boot_id());
+    let descriptor = unsafe { libc::memfd_create(c"boot_id".as_ptr(), libc::MFD_CLOEXEC) };
+    let written = unsafe { pwrite64(descriptor, text.as_ptr().cast(), text.len(), 0) };
+    assert_eq!(written, text.len() as ssize_t, "the boot id cannot be stored");
+    descriptor
+}
+
 #[unsafe(no_mangle)]
 pub(super) unsafe extern "C" fn open64(name: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+    if is_inside() && !name.is_null() {
+        match unsafe { CStr::from_ptr(name) } {
+            name if name == BOOT_ID => return open_boot_id(),
+            name if name == TIME_NAMESPACE => return fail(ENOENT),
+            _ => {}
+        }
+    }
     match unsafe { path(-1, name) } {
         Some((host, Err(path))) => answer(open_inside(host, &path, flags)) as c_int,
         _ => unsafe {

@@ -1,5 +1,8 @@
 //! Faults of simulated hosts and of the links between them.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -9,11 +12,11 @@ use super::{HostId, Machine, Time, with};
 
 /// 2026-01-01 UTC.
 const EPOCH: Time = 1_767_225_600_000_000_000;
-/// How long a computer has been on when the story begins.
-const UPTIME: Time = 3_600_000_000_000;
+/// The offset of a host's monotonic clock. Each boot draws one, so readings of different boots are not comparable.
+const UPTIME: Range<Time> = 3_600_000_000_000..7_200_000_000_000;
 
 /// By how many millionths clocks may differ in rate.
-const DRIFT: i64 = 200;
+pub const DRIFT: i64 = 200;
 /// By how much calendars may, in nanoseconds.
 const AHEAD: i64 = 2_000_000_000;
 
@@ -28,23 +31,40 @@ pub(super) struct Host {
     ahead: i64,
     /// By how much somebody has set it wrong, in nanoseconds.
     set: i64,
+    /// The offset of its monotonic clock in this boot.
+    uptime: Time,
+    boot_id: u128,
 }
 
 impl Host {
     /// One whose clock is a little off.
     pub(super) fn new(random: &mut SmallRng) -> Host {
         let drift = random.random_range(-DRIFT..=DRIFT);
-        Host { paused: false, drift, ahead: random.random_range(-AHEAD..=AHEAD), set: 0 }
+        let ahead = random.random_range(-AHEAD..=AHEAD);
+        let mut host = Host { paused: false, drift, ahead, set: 0, uptime: 0, boot_id: 0 };
+        host.boot(random);
+        host
     }
 
-    /// Its clock that never goes back.
+    fn boot(&mut self, random: &mut SmallRng) {
+        (self.uptime, self.boot_id) = (random.random_range(UPTIME), random.random());
+    }
+
+    /// The contents of its `/proc/sys/kernel/random/boot_id`.
+    pub(super) fn boot_id(&self) -> String {
+        let mut text = format!("{:032x}\n", self.boot_id);
+        [20, 16, 12, 8].into_iter().for_each(|at| text.insert(at, '-'));
+        text
+    }
+
+    /// Its monotonic clock, which is continuous within one boot.
     pub(super) fn monotonic(&self, now: Time) -> Time {
-        UPTIME + now.saturating_add_signed(self.gained(now))
+        self.uptime + now.saturating_add_signed(self.gained(now))
     }
 
     /// Its calendar, in nanoseconds since 1970.
     pub(super) fn wall(&self, now: Time) -> Time {
-        (EPOCH + self.monotonic(now)).saturating_add_signed(self.ahead + self.set)
+        (EPOCH + now).saturating_add_signed(self.gained(now) + self.ahead + self.set)
     }
 
     /// How long it takes until so much has gone by on its clocks.
@@ -72,6 +92,15 @@ pub fn spawn_on(host: HostId, act: impl FnOnce() + Send + 'static) {
     drop(enter(host, || std::thread::spawn(act)));
 }
 
+/// Runs something in a thread of that host, and waits until it returns or the host is killed.
+pub fn run_on(host: HostId, act: impl FnOnce() + Send + 'static) {
+    let thread = with(|machine| machine.threads.next_id());
+    spawn_on(host, act);
+    while !with(|machine| machine.threads.has_ended(thread)) {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
 /// SIGKILL: the process is gone, the kernel closes its connections, and its files are as it left them.
 pub fn kill(host: HostId) {
     super::files::give_back(with(|machine| {
@@ -82,15 +111,16 @@ pub fn kill(host: HostId) {
 }
 
 /// The computer loses its power: of what was not synced a part is there afterwards, if any of it. Nobody hears of it.
-/// It is on again at once, and so is refused what others still send.
+/// It boots again at once, with a new boot id and monotonic clock, and so is refused what others still send.
 pub fn cut_power(host: HostId, torn: bool) {
     super::files::give_back(with(|machine| {
         machine.threads.kill(host);
         machine.hosts[host].paused = false;
         let gone = machine.forget_things(host, true);
         let kept = if torn { 0.5 } else { 0.0 };
-        let Machine { disks, random, .. } = machine;
+        let Machine { disks, hosts, random, .. } = machine;
         disks[host].lose_power(random, kept);
+        hosts[host].boot(random);
         gone
     }));
 }

@@ -74,6 +74,11 @@ impl Threads {
         matches!(self.all[thread].state, State::Gone)
     }
 
+    /// The id of the next thread that is added.
+    pub(super) fn next_id(&self) -> usize {
+        self.all.len()
+    }
+
     /// One more thread. The first one runs already, all others wait for their turn.
     pub(super) fn add(&mut self, host: HostId, random: SmallRng) -> usize {
         let id = self.all.len();

@@ -314,7 +314,7 @@ pub fn begin(method: Method) -> Record {
     Record { method, invoked: now, returned: now, outcome: Outcome::Unknown, reads, writes }
 }
 
-fn outcome<T>(result: &Result<T>) -> Outcome {
+pub fn outcome<T>(result: &Result<T>) -> Outcome {
     match result {
         Ok(_) => Outcome::Committed,
         Err(error) if error.kind().maybe_applied() => Outcome::Unknown,

@@ -27,9 +27,14 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use self::accounts::Accounts;
-use self::caller::{Caller, begin, decode, text, under};
-use self::history::{Key, Method, Outcome, Record, Values};
+use self::caller::{Caller, begin, decode};
+pub use self::caller::{bytes, outcome, text, under};
+#[cfg(test)]
+pub use self::history::assert_rejected;
+pub use self::history::{Key, Outcome};
+use self::history::{Method, Record, Values};
 use self::workload::Workload;
+pub use self::workload::{key, subset};
 use crate::clients::{connect, rest};
 use crate::machine;
 use crate::nodes::Seat;
@@ -208,7 +213,7 @@ pub fn until_burst() -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::history::{assert_rejected, record};
+    use super::history::record;
     use super::*;
 
     #[test]
