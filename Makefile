@@ -224,6 +224,9 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant NoReadLock
 	$(SIM) --seeds 200 --plant LostDecision
 	$(SIM) --seeds 200 --plant IgnoredLock
+	$(SIM) --seeds 200 --plant DroppedEvent
+	$(SIM) --seeds 200 --plant EarlyExpiry
+	$(SIM) --seeds 200 --plant UncheckedFence
 	$(SIM) --seeds 200 --plant WrongIdentity --quiet
 
 PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
