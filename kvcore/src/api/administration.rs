@@ -168,7 +168,11 @@ impl Client {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
             let answer = client.ask_upgraded(message::Upgrade { finalize }.into(), timeout).await?;
-            node::parse(&message::Upgraded::try_from(answer)?.json).map(choose)
+            let status: UpgradeStatus = node::parse(&message::Upgraded::try_from(answer)?.json)?;
+            if finalize {
+                status.check_finalized()?;
+            }
+            Ok(choose(status))
         })
     }
 

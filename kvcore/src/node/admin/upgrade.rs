@@ -37,6 +37,18 @@ pub struct MemberLevel {
     pub supported: Option<u32>,
 }
 
+impl UpgradeStatus {
+    /// Checks the answer to a request to finalize. A node of an older version reports success at its own highest level.
+    pub(crate) fn check_finalized(&self) -> Result<()> {
+        match self.members.iter().filter_map(|member| member.supported).max() {
+            Some(highest) if highest > self.level => {
+                self.members.iter().try_for_each(|member| check_support(member, highest))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 /// Answers an `Upgrade` request.
 pub(crate) async fn run(
     core: &Core,
@@ -55,16 +67,16 @@ pub(crate) async fn run(
     });
     let mut status = UpgradeStatus { level: state.level.into(), members: members.collect() };
     if finalize && state.level < SUPPORTED {
-        status.members.iter().try_for_each(check_support)?;
+        status.members.iter().try_for_each(|member| check_support(member, SUPPORTED.into()))?;
         raise(core, &state, timeout).await?;
         status.level = SUPPORTED.into();
     }
     Ok(message::Upgraded { json: json(&status)? })
 }
 
-fn check_support(member: &MemberLevel) -> Result<()> {
+fn check_support(member: &MemberLevel, needed: u32) -> Result<()> {
     let error = match member.supported {
-        Some(level) if level >= SUPPORTED.into() => return Ok(()),
+        Some(level) if level >= needed => return Ok(()),
         Some(_) => Error::new(
             Kind::InvalidArgument,
             "a member runs an older version; upgrade it before finalizing",
@@ -94,4 +106,23 @@ async fn raise(core: &Core, state: &State, timeout: Duration) -> Result<()> {
 pub(crate) async fn prepare(core: &Core, level: FeatureLevel) -> Result<()> {
     let storage = core.storage.clone();
     blocking(move || storage.raise_level(level)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn success_reported_by_an_older_node_does_not_count_as_finalized() {
+        let status = |supported: [u32; 2]| {
+            let member = |level| MemberLevel {
+                id: String::new(),
+                address: String::new(),
+                supported: Some(level),
+            };
+            UpgradeStatus { level: 3, members: supported.map(member).into() }
+        };
+        status([3, 3]).check_finalized().unwrap();
+        assert_eq!(status([3, 4]).check_finalized().unwrap_err().kind(), Kind::InvalidArgument);
+    }
 }
