@@ -98,16 +98,19 @@ impl<T: Send + 'static> Op<T> {
     {
         let shared = Shared::pending(put_back);
         let finish = Finish { shared: shared.clone() };
-        let task = runtime.spawn(async move {
-            match work.await {
-                Ok((result, held)) => {
-                    finish.with(Ok(result));
-                    drop(held);
+        let task = spawn(
+            runtime,
+            Box::pin(async move {
+                match work.await {
+                    Ok((result, held)) => {
+                        finish.with(Ok(result));
+                        drop(held);
+                    }
+                    Err(error) => finish.with(Err(error)),
                 }
-                Err(error) => finish.with(Err(error)),
-            }
-        });
-        Op { shared, work: Work::Task(task.abort_handle()) }
+            }),
+        );
+        Op { shared, work: Work::Task(task) }
     }
 
     /// Runs `work` on a runtime, and then `settle` on a thread of its own, which may block, with what came of it:
@@ -262,7 +265,7 @@ impl<T: Send + 'static> Op<T> {
             Work::Joint(runtime) => {
                 let shared = self.shared.clone();
                 // There, like all that ends: the caller may hold a lock that his callback takes.
-                runtime.spawn(async move { shared.finish(Err(cancelled())) });
+                spawn(runtime, Box::pin(async move { shared.finish(Err(cancelled())) }));
             }
         }
     }
@@ -283,8 +286,8 @@ impl Op<()> {
         }
         let shared = Shared::pending(None);
         let signalled = Signalled(shared.clone());
-        let task = runtime.spawn(signal.map(move |()| drop(signalled)));
-        Op { shared, work: Work::Task(task.abort_handle()) }
+        let task = spawn(runtime, signal.map(move |()| drop(signalled)).boxed());
+        Op { shared, work: Work::Task(task) }
     }
 }
 
@@ -302,6 +305,11 @@ impl<T> Future for Op<T> {
             None => Poll::Pending,
         }
     }
+}
+
+/// Takes a boxed future, because Tokio compiles about 10 KB of task code for each type that is spawned.
+fn spawn(runtime: &Handle, task: BoxFuture<'static, ()>) -> AbortHandle {
+    runtime.spawn(task).abort_handle()
 }
 
 fn take<T>(state: &mut State<T>) -> Option<Result<T>> {

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -114,22 +115,22 @@ impl Node {
         if let Some(founding) = &place.founding {
             found(core, founding.clone(), place.level).await?;
         }
-        tasks.spawn(reconciler::run(core.clone()));
-        tasks.spawn(disk_monitor::run(core.clone(), keeper));
-        tasks.spawn(log_compaction::run(core.clone()));
-        tasks.spawn(liveness::run(core.clone()));
-        tasks.spawn(executor::run(core.clone()));
-        tasks.spawn(scheduler::run(core.clone()));
-        tasks.spawn(failover::run(core.clone()));
-        tasks.spawn(quiescence::run(core.clone()));
-        tasks.spawn(check_quorum::run(core.clone()));
-        tasks.spawn(catch_up::run(core.clone()));
-        tasks.spawn(access::run(core.clone()));
-        tasks.spawn(resolver::run(core.clone()));
-        tasks.spawn(sweeper::run(core.clone()));
-        tasks.spawn(report::run(core.clone()));
-        tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()));
-        tasks.spawn(incarnation::run(core.clone()));
+        tasks.spawn(reconciler::run(core.clone()).boxed());
+        tasks.spawn(disk_monitor::run(core.clone(), keeper).boxed());
+        tasks.spawn(log_compaction::run(core.clone()).boxed());
+        tasks.spawn(liveness::run(core.clone()).boxed());
+        tasks.spawn(executor::run(core.clone()).boxed());
+        tasks.spawn(scheduler::run(core.clone()).boxed());
+        tasks.spawn(failover::run(core.clone()).boxed());
+        tasks.spawn(quiescence::run(core.clone()).boxed());
+        tasks.spawn(check_quorum::run(core.clone()).boxed());
+        tasks.spawn(catch_up::run(core.clone()).boxed());
+        tasks.spawn(access::run(core.clone()).boxed());
+        tasks.spawn(resolver::run(core.clone()).boxed());
+        tasks.spawn(sweeper::run(core.clone()).boxed());
+        tasks.spawn(report::run(core.clone()).boxed());
+        tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()).boxed());
+        tasks.spawn(incarnation::run(core.clone()).boxed());
         Ok(())
     }
 
@@ -292,7 +293,7 @@ impl Ground {
                 !resumed && place.founding.is_some(),
             );
             readiness.wait(if resumed { None } else { Some(deadline) }).await?;
-            node.tasks.spawn(readiness.run());
+            node.tasks.spawn(readiness.run().boxed());
             Ok(())
         };
         if let Err(error) = started.await {
