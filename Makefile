@@ -40,7 +40,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-regression bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-regression bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -364,6 +364,10 @@ bench-security: $(BINARY) ## measure the cost of TLS, access control and metrics
 
 bench-transactions: $(BINARY) ## compare two-key transactions with etcd's (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
+
+bench-coordination: PARTS ?= latency handover fanout idle expiry
+bench-coordination: $(BINARY) ## compare watches and locks with etcd's, and measure idle watches and mass expiry (4 minutes): PARTS="latency handover fanout idle expiry"
+	ulimit -n hard; $(COMPARE) $(addprefix --coordination=,$(PARTS)) --seconds 3 --warm-up 0.5 --rounds 3
 
 bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))

@@ -134,7 +134,8 @@ impl Drop for Members {
 }
 
 /// A connection to one member. Loads use the leader, so that no call has to be forwarded.
-pub struct Etcd(Channel);
+#[derive(Clone)]
+pub struct Etcd(pub Channel);
 
 impl Driver for Etcd {
     async fn call(&self, _: usize, operation: Operation) -> Result<u64, String> {

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
 #![allow(clippy::indexing_slicing, clippy::print_stderr)]
 
+mod coordination;
 mod distkv;
 mod etcd;
 mod figures;
@@ -64,6 +65,11 @@ struct CommandLine {
     /// Measure failover time over this many leader kills
     #[arg(long, group = "step")]
     kills: Option<usize>,
+    /// Measure these parts of the coordination benchmark
+    #[arg(long, group = "step", value_enum, value_delimiter = ',', value_name = "PARTS")]
+    coordination: Vec<coordination::Part>,
+    #[command(flatten)]
+    sizes: coordination::Sizes,
     #[command(flatten)]
     plan: Plan,
 }
@@ -96,6 +102,15 @@ fn run(mut line: CommandLine) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     if line.growth {
         results["growth"] = json!(growth::run(&runtime, plan, line.growth_sizes));
+    } else if !line.coordination.is_empty() {
+        let benchmark = coordination::Benchmark {
+            systems: &line.systems,
+            rounds: line.rounds,
+            plan,
+            sizes: &line.sizes,
+            runtime: &runtime,
+        };
+        results["coordination"] = benchmark.run(&line.coordination)?;
     } else if let Some(kills) = line.kills {
         results["kills"] = json!(kills::run(&runtime, &line.systems, &plan.etcd, kills));
     } else {
@@ -130,7 +145,9 @@ fn run(mut line: CommandLine) -> Result<(), String> {
 
 /// Checks the preconditions of the run. Returns etcd's version if the run uses etcd.
 fn check(line: &CommandLine) -> Result<Option<String>, String> {
-    let uses_etcd = !line.growth && line.systems.contains(&System::Etcd);
+    let compared =
+        line.coordination.is_empty() || line.coordination.iter().any(|part| part.is_compared());
+    let uses_etcd = !line.growth && compared && line.systems.contains(&System::Etcd);
     let version = uses_etcd.then(|| publish::etcd_version(&line.plan.etcd)).transpose()?;
     if let Some(version) = &version {
         println!("etcd version {version}");

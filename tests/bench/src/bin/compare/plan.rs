@@ -38,7 +38,7 @@ pub struct Plan {
     pub seconds: f64,
     /// Seconds for which it runs before that
     #[arg(long, default_value_t = 1.0)]
-    warm_up: f64,
+    pub warm_up: f64,
     /// Keys there are
     #[arg(long, default_value_t = 100_000)]
     pub keys: u64,
