@@ -1,6 +1,5 @@
 //! Formatting of results for terminals and scripts.
 
-pub mod events;
 pub mod moves;
 pub mod progress_bar;
 pub mod report;

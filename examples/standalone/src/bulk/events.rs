@@ -3,7 +3,7 @@
 use kvcore::api::{Error, Event, Result};
 use serde::Serialize;
 
-use crate::bulk::codec::{Format, Object, escape};
+use super::codec::{Format, Object, escape};
 
 #[derive(Serialize)]
 struct Line {
