@@ -165,7 +165,7 @@ fn attempt_record(group: GroupId, kind: u8, attempt: AttemptId) -> Vec<u8> {
 }
 
 /// The key of a partition's elapsed time.
-pub fn elapsed(group: GroupId) -> Vec<u8> {
+pub fn elapsed_time(group: GroupId) -> Vec<u8> {
     meta(group, ELAPSED)
 }
 

@@ -16,6 +16,7 @@ const HOMES: &[(&[&str], &[&str])] = &[
             "kvcore/tests/it/access.rs",
             "kvcore/tests/it/access_table.rs",
             "kvcore/tests/it/secure.rs",
+            "kvcore/tests/it/coordination_service.rs",
             "kvcore/tests/it/protocol.rs",
             "tests/bench/",
         ],

@@ -48,7 +48,7 @@ pub(crate) fn weight(execute: &message::Execute) -> usize {
             | execute::Operation::Reserve(message::Reserve { commit: Some(commit), .. }),
         ) => convert::part_of(commit).map_or(0, |part| part.weight()),
         Some(execute::Operation::Participate(step)) => step.mutation.len(),
-        Some(execute::Operation::Coordinate(coordinate)) => prost::Message::encoded_len(coordinate),
+        Some(execute::Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),
         _ => 0,
     }
 }

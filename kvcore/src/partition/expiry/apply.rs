@@ -66,7 +66,8 @@ pub(in crate::partition) struct State {
 
 impl State {
     pub(in crate::partition) fn load(&mut self, view: &dyn View, group: GroupId) -> Result<()> {
-        self.elapsed = records::decode_or_default(view.get(Family::Meta, &keys::elapsed(group))?)?;
+        self.elapsed =
+            records::decode_or_default(view.get(Family::Meta, &keys::elapsed_time(group))?)?;
         self.applied.set(self.elapsed);
         self.used = holds(view, Family::Meta, keys::expiry_range(group))?;
         self.earliest.lower(self.used.then_some([0, 0]));
@@ -85,7 +86,7 @@ impl State {
             self.elapsed = self.elapsed.advanced(stamp);
             self.now = Some(self.elapsed.micros);
             self.applied.set(self.elapsed);
-            batch.put(Family::Meta, keys::elapsed(group), records::encode(&self.elapsed)?);
+            batch.put(Family::Meta, keys::elapsed_time(group), records::encode(&self.elapsed)?);
         }
         Ok(())
     }

@@ -70,9 +70,9 @@ bodies! {
     SyncAccess -> AccessSynced,
 }
 
-/// What a page takes when it is sent to whoever called without a link, in bytes: five stand before each message.
-pub fn sent_bytes(page: &message::ScanResponse) -> usize {
-    5 + prost::Message::encoded_len(page)
+/// The size of a message in a gRPC stream, with its prefix of five bytes.
+pub fn sent_bytes(message: &impl prost::Message) -> usize {
+    5 + message.encoded_len()
 }
 
 /// An error as it is sent. The errors beneath it become part of the message.

@@ -62,7 +62,7 @@ impl Streaming {
             }
         }
         response.cursor = self.watch.cursor();
-        self.call.room.grow(prost::Message::encoded_len(&response))?;
+        self.call.room.grow(convert::sent_bytes(&response))?;
         Ok(response)
     }
 }
