@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::host::Host;
 use super::outbox::Outbox;
+use super::poll_rate::PollRate;
 use super::storage::Storage;
 use super::storage::space::Space;
 use crate::metadata::{Change, Decision, Metadata, State};
@@ -97,6 +98,7 @@ pub(super) struct Core {
     /// Leases that leaders here have ended because they were not renewed.
     pub(super) leases_expired: AtomicU64,
     pub(super) outbox: Outbox,
+    pub(super) poll_rate: PollRate,
 }
 
 impl Core {

@@ -25,6 +25,7 @@ mod host;
 mod lifecycle;
 mod metrics;
 mod outbox;
+mod poll_rate;
 mod rebalance;
 mod replicas;
 mod service;

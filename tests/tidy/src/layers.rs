@@ -27,7 +27,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
         &[
             "storage",
             "host",
-            "outbox",
+            "outbox poll_rate",
             "context",
             "health",
             "replicas rebalance",

@@ -27,7 +27,7 @@ use crate::types::{Bug, Error, Freshness, Kind, PartitionId, Result, Token, limi
 const GROUP_BYTES: usize = 64 * 1024;
 /// Polls in flight. If more are needed, they wait only briefly and take turns.
 const POLLS: usize = 2048;
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT: Duration = Duration::from_secs(20);
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 /// The bytes that the watches of a client buffer before each is held to one small page.
 const TOTAL_BYTES: usize = 64 * 1024 * 1024;

@@ -449,6 +449,7 @@ impl Ground {
             vitals: Mutex::default(),
             sizes: Mutex::default(),
             policy_confirmed: Mutex::default(),
+            poll_rate: Default::default(),
             keys_expired: Default::default(),
             leases_expired: Default::default(),
             elections_won: 0.into(),

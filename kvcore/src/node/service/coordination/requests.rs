@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::leases;
 use crate::node::context::Core;
@@ -176,6 +177,8 @@ async fn poll(
     request: &message::Poll,
     timeout: Duration,
 ) -> Result<executed::Result> {
+    let deadline = Instant::now() + timeout.mul_f32(0.9);
+    core.poll_rate.turn().await;
     // A leader that is cut off would report no changes while another one applies them.
     if !replica.group().has_working_leader() || core.stopping.load(Ordering::Acquire) {
         return Err(Error::new(
@@ -184,10 +187,10 @@ async fn poll(
         )
         .with("partition", replica.partition()));
     }
-    let filters: Vec<Filter> =
-        request.filters.iter().map(|it| Filter::from(it.clone()).copied()).collect();
+    let filters: Vec<Filter> = request.filters.iter().map(|it| it.clone().into()).collect();
     let bytes = (request.bytes as usize).min(limits::PAGE_BYTES);
-    let wait = Duration::from_millis(request.wait_ms.into()).min(timeout.mul_f32(0.9));
+    let wait = Duration::from_millis(request.wait_ms.into())
+        .min(deadline.saturating_duration_since(Instant::now()));
     let Polled { changes, position, incomplete } =
         replica.poll(&filters, request.after, bytes, wait).await?;
     let changes = changes.into_iter().map(|Journaled { position, revision, key, value }| {

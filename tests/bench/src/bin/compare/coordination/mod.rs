@@ -64,7 +64,7 @@ pub struct Sizes {
     #[arg(long, default_value_t = 10_000)]
     idle_watches: usize,
     /// idle: seconds over which CPU time is measured, with and without the watches
-    #[arg(long, default_value_t = 12.0)]
+    #[arg(long, default_value_t = 20.0)]
     idle_seconds: f64,
     /// expiry: keys that expire at the same time
     #[arg(long, default_value_t = 1_000_000)]
