@@ -89,7 +89,8 @@ impl Lease {
     }
 
     fn __repr__(&self) -> String {
-        format!("<distkv.Lease id={} ttl={}>", self.id, self.ttl)
+        // Without the id, which gives control over the lease.
+        format!("<distkv.Lease ttl={}>", self.ttl)
     }
 }
 

@@ -98,7 +98,11 @@ impl Shared {
                     .map(drop),
             };
             match renewed {
-                Ok(()) => *self.confirmed.lock() = sent,
+                Ok(()) => {
+                    // A gap between two confirmations counts as a loss even if nobody has asked during it.
+                    self.remaining();
+                    *self.confirmed.lock() = sent;
+                }
                 Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Conflict) => return,
                 Err(error) => {
                     tracing::debug!(%error, "a renewal failed");

@@ -134,6 +134,11 @@ impl Fence {
     pub fn of_election(name: &[u8], token: Revision) -> Fence {
         Fence { key: [ELECTIONS, name].concat().into(), token }
     }
+
+    /// Whether a key is of the kind that locks and elections use.
+    pub fn is_lock_key(key: &[u8]) -> bool {
+        key.starts_with(LOCKS) || key.starts_with(ELECTIONS)
+    }
 }
 
 /// The prefixes of the keys of locks and of elections.
@@ -178,7 +183,7 @@ pub(crate) fn check_renewed_ttl(ttl: Duration) -> Result<()> {
 }
 
 fn ttl_out_of_range(seconds: f64) -> Error {
-    Error::new(Kind::InvalidArgument, "ttl must be greater than zero and at most 100 years")
+    Error::new(Kind::InvalidArgument, "ttl is out of range (above zero, up to 100 years)")
         .with("seconds", format_args!("{seconds:?}"))
 }
 

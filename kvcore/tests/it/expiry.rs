@@ -147,6 +147,23 @@ fn a_renewed_lease_survives_an_outage_longer_than_its_ttl() {
 }
 
 #[test]
+fn a_lone_server_that_restarts_lets_holders_renew_and_they_learn_of_the_gap() {
+    let mut cluster = Cluster::start(1, 2, true);
+    let (client, ttl) = (thin(&cluster), Duration::from_secs(2));
+    let lease = client.lease(ttl, long()).wait().unwrap();
+    put_with(&client, "k", Expiry::Lease(lease.id())).unwrap();
+    cluster.stop(0);
+    let stopped = Instant::now();
+    eventually("the TTL is over", || stopped.elapsed() > ttl);
+    cluster.restart(0);
+    eventually("it is renewed again", || {
+        !client.ttl("k".into(), long()).wait().unwrap().unwrap().remaining.unwrap().is_zero()
+    });
+    assert!(lease.is_lost());
+    cluster.close();
+}
+
+#[test]
 fn contenders_hold_a_lock_one_at_a_time_with_growing_tokens() {
     let cluster = Cluster::start(3, 4, true);
     let (done, held, last) = (AtomicBool::new(false), AtomicBool::new(false), AtomicU64::new(0));

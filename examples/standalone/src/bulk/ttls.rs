@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use kvcore::api::{Bytes, CallOptions, Client, Kind, Pair, Result, Revision, limits};
+use kvcore::api::{Bytes, CallOptions, Client, Fence, Kind, Pair, Result, Revision, limits};
 
 use crate::args::endpoints::retry;
 
@@ -54,7 +54,8 @@ impl Reads for Reader {
     }
 }
 
-/// Adds the TTLs to a page of pairs in key order, and removes the keys that were deleted since the scan.
+/// Adds the TTLs to a page of pairs in key order, and removes the keys that were deleted since the scan. Held locks and
+/// elections are removed too: loading one would take it from its holder, or bring it back without one.
 ///
 /// # Errors
 /// Those of the reads, except `Unsupported`: such a cluster has no TTLs.
@@ -73,6 +74,7 @@ pub fn attach(reads: &impl Reads, pairs: Vec<Pair>) -> Result<Vec<Timed>> {
     if !changed.is_empty() {
         page.sort_by(|(a, _), (b, _)| a.key.cmp(&b.key));
     }
+    page.retain(|(pair, ttl)| ttl.is_none() || !Fence::is_lock_key(&pair.key));
     Ok(page)
 }
 
@@ -170,6 +172,12 @@ mod tests {
         };
         let page = page(&Store::default(), &["a", "changed", "deleted", "z"]).unwrap();
         assert_eq!(page, [timed("a", 1), timed("changed", 2), timed("z", 1)]);
+    }
+
+    #[test]
+    fn held_locks_and_elections_are_omitted() {
+        let page = page(&Store::default(), &["_elections/a", "_locks/a", "a"]).unwrap();
+        assert_eq!(page, [(pair("a".into(), 1), Some(Duration::from_secs(1)))]);
     }
 
     #[test]

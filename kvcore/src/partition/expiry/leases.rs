@@ -113,14 +113,17 @@ impl Leases {
     }
 
     /// Up to `most` leases with a deadline before `now`, and as many that have ended. The latter take turns, so that those
-    /// with keys in an unavailable partition do not hold up the others.
-    pub(super) fn overdue(&self, now: u64, most: usize) -> Vec<LeaseId> {
+    /// with keys in an unavailable partition do not hold up the others. Leases last renewed before `spared` are not due.
+    pub(super) fn overdue(&self, now: u64, spared: u64, most: usize) -> Vec<LeaseId> {
         let (table, first) = (&mut *self.0.lock(), (Some(0), LeaseId(0)));
         let from = table.reported.map_or(0, |last| last.0.saturating_add(1));
         let ended = table.by_deadline.range((None, LeaseId(from))..first).take(most);
         let ended: Vec<LeaseId> = ended.map(|(_, lease)| *lease).collect();
         table.reported = ended.last().copied().filter(|_| ended.len() == most);
-        let due = table.by_deadline.range(first..(Some(now), LeaseId(0))).take(most);
-        due.map(|(_, lease)| *lease).chain(ended).collect()
+        let due = table.by_deadline.range(first..(Some(now), LeaseId(0)));
+        let renewed = |lease: &LeaseId| {
+            table.leases.get(lease).is_some_and(|it| it.deadline >= Some(deadline(spared, it.ttl)))
+        };
+        due.map(|(_, lease)| *lease).filter(renewed).take(most).chain(ended).collect()
     }
 }

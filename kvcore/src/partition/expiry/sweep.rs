@@ -27,8 +27,9 @@ use crate::types::{Error, Outcome, ReplicaId, Result};
 /// Keys, and their bytes, per command.
 const KEYS: usize = 1000;
 const KEY_BYTES: usize = 256 * 1024;
-/// A new leader ends no lease for this long, so that holders can find it and renew.
+/// A new leader gives the holders of earlier leases this long to find it and renew. So does one that was stalled.
 const GRACE: Duration = Duration::from_secs(3);
+const STALL: Duration = Duration::from_secs(1);
 /// How often the release of a lease looks again for writes and locks that are in its way.
 const PAUSE: Duration = Duration::from_millis(20);
 /// The longest that a leadership transfer waits for the time to be logged.
@@ -43,10 +44,18 @@ pub(in crate::partition) struct Sweeper {
     leases: Leases,
     /// Held while due keys are deleted.
     running: tokio::sync::Mutex<()>,
-    /// The last term in which this replica was seen to lead, and since when.
-    leading: Mutex<Option<(u64, Instant)>>,
+    serving: Mutex<Option<Serving>>,
     attaching: Attachments,
     serial: AtomicU64,
+}
+
+/// A period in which this replica has led without a stall.
+struct Serving {
+    term: u64,
+    /// Its start, also in elapsed time, and when it was last confirmed.
+    since: Instant,
+    elapsed: u64,
+    seen: Instant,
 }
 
 /// A write that is about to put keys under a lease. The release of that lease waits until this is dropped.
@@ -74,7 +83,7 @@ impl Sweeper {
             earliest: state.earliest.clone(),
             leases: state.leases.clone(),
             running: tokio::sync::Mutex::default(),
-            leading: Mutex::default(),
+            serving: Mutex::default(),
             attaching: Arc::default(),
             serial: AtomicU64::default(),
         }
@@ -214,17 +223,25 @@ impl Replica {
         self.sweeper.leases.get(lease)
     }
 
-    /// Leases that should be ended, or whose keys remain to be deleted: up to `most` of each.
-    pub fn overdue_leases(&self, most: usize) -> Vec<LeaseId> {
+    /// Leases that should be ended, or whose keys remain to be deleted: up to `most` of each. Call it regularly. With `grace`,
+    /// it spares the leases whose holders have had no time to renew since this replica began to serve.
+    pub fn overdue_leases(&self, most: usize, grace: bool) -> Vec<LeaseId> {
         let Some(term) = self.group().leads_in() else { return Vec::new() };
-        let mut leading = self.sweeper.leading.lock();
-        leading.take_if(|(seen, _)| *seen != term);
-        let (_, since) = *leading.get_or_insert_with(|| (term, Instant::now()));
+        let (sweeper, now) = (&self.sweeper, Instant::now());
+        let mut serving = sweeper.serving.lock();
+        serving.take_if(|it| it.term != term || now - it.seen >= STALL);
+        let serving = serving.get_or_insert_with(|| Serving {
+            term,
+            since: now,
+            seen: now,
+            elapsed: sweeper.stamper.now(),
+        });
+        serving.seen = now;
         if self.leases() == 0 {
             return Vec::new();
         }
-        let settled = since.elapsed() >= GRACE || self.group().leads_alone_in(term);
-        self.sweeper.leases.overdue(if settled { self.sweeper.stamper.now() } else { 0 }, most)
+        let spared = if grace && now - serving.since < GRACE { serving.elapsed } else { 0 };
+        sweeper.leases.overdue(sweeper.stamper.now(), spared, most)
     }
 
     /// Announces a write under a lease. Call it before asking the lease's home whether the lease is alive.

@@ -69,7 +69,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 fn due(replica: &Replica) -> Vec<Job> {
     // First, because it also notes when a term has begun.
-    let leases = replica.overdue_leases(LEASES).into_iter().map(Job::Lease);
+    let leases = replica.overdue_leases(LEASES, true).into_iter().map(Job::Lease);
     let (subscriptions, polls, _) = replica.watch_counts();
     if subscriptions == 0 && !replica.has_deadlines() {
         return Vec::new();
@@ -119,6 +119,8 @@ fn with_deadlines(core: &Core) -> Vec<Arc<Replica>> {
 
 /// Expires what became due while the node was down, so that a process that runs only briefly does not see it.
 pub(crate) async fn after_start(core: &Core) {
+    // On a fixed port, holders of leases in other processes may be about to renew.
+    let reachable = core.config.listen_address().is_ok_and(|address| address.port() != 0);
     let replicas = core.host.replicas();
     let alone = replicas
         .iter()
@@ -126,8 +128,11 @@ pub(crate) async fn after_start(core: &Core) {
     let all: FuturesUnordered<_> = alone
         .map(|replica| async move {
             if replica.catch_up().await.is_ok() && replica.has_deadlines() {
-                let jobs =
-                    replica.overdue_leases(LEASES).into_iter().map(Job::Lease).chain([Job::Keys]);
+                let jobs = replica
+                    .overdue_leases(LEASES, reachable)
+                    .into_iter()
+                    .map(Job::Lease)
+                    .chain([Job::Keys]);
                 let jobs: FuturesUnordered<_> =
                     jobs.map(|job| work(core, replica.clone(), job, START_TIMEOUT)).collect();
                 jobs.count().await;
