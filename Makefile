@@ -366,7 +366,7 @@ bench-transactions: $(BINARY) ## compare two-key transactions with etcd's (ETCD_
 	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
 
 bench-coordination: PARTS ?= latency handover fanout idle expiry
-bench-coordination: $(BINARY) ## compare watches and locks with etcd's, and measure idle watches and mass expiry (4 minutes): PARTS="latency handover fanout idle expiry"
+bench-coordination: $(BINARY) ## compare watches and locks with etcd's, and measure idle watches and mass expiry (8 minutes): PARTS="latency handover fanout idle expiry"
 	ulimit -n hard; $(COMPARE) $(addprefix --coordination=,$(PARTS)) --seconds 3 --warm-up 0.5 --rounds 3
 
 bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
