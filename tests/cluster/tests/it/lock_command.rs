@@ -58,7 +58,7 @@ fn the_command_decides_the_exit_status_and_the_lock_is_always_released() {
 
     lock(&[]).assert_usage_error("required");
     for ttl in ["0", "-1", "NaN"] {
-        self::lock(&cluster, &["--ttl", ttl], &["true"]).assert_usage_error("ttl must be");
+        self::lock(&cluster, &["--ttl", ttl], &["true"]).assert_usage_error("ttl is out of range");
     }
     self::lock(&cluster, &["--ttl=0.01"], &["true"]).assert_refused("InvalidArgument", &["ttl"]);
 }

@@ -53,8 +53,8 @@ fn a_ttl_is_set_read_changed_and_reached() {
     }
 
     for ttl in ["0", "-1", "NaN", "inf", "-inf", "1e30"] {
-        run(&["put", "key", "1", "--ttl", ttl]).assert_usage_error("ttl must be");
-        run(&["ttl", "key", "--set", ttl]).assert_usage_error("ttl must be");
+        run(&["put", "key", "1", "--ttl", ttl]).assert_usage_error("ttl is out of range");
+        run(&["ttl", "key", "--set", ttl]).assert_usage_error("ttl is out of range");
     }
     run(&["put", "key", "1", "--ttl=soon"]).assert_usage_error("not a number of seconds");
     run(&["ttl", "key", "--set=1", "--clear"]).assert_usage_error("cannot be used with");
