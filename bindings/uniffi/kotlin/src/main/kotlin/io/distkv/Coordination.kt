@@ -1,9 +1,18 @@
 package io.distkv
 
+import io.distkv.ffi.Cancel
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.Disposable
 import io.distkv.ffi.LockHandle
 import io.distkv.ffi.WatchOptions
+import kotlinx.coroutines.CoroutineStart
+import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.awaitCancellation
+import kotlinx.coroutines.coroutineScope
+import kotlinx.coroutines.ensureActive
+import kotlinx.coroutines.launch
+import kotlinx.coroutines.withContext
 import java.util.concurrent.ConcurrentHashMap
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.milliseconds
@@ -35,7 +44,7 @@ public sealed class Coordination {
         timeout: Duration? = null,
     ): Watch {
         val options = WatchOptions(key, prefix, initial, markSynced, cursor, timeout?.milliseconds())
-        return Watch(acquired { handle.watch(options) }, this)
+        return Watch(acquired { handle.watch(options, it) }, this)
     }
 
     /** The same for text. */
@@ -147,7 +156,7 @@ public sealed class Coordination {
 
     /** Grants a lease, which is renewed in the background. [ttl] is at least 100 ms. */
     public suspend fun lease(ttl: Duration = DEFAULT_TTL, timeout: Duration? = null): Lease =
-        Lease(acquired { handle.lease(ttl.milliseconds(), changing(timeout)) }, this).also(held::add)
+        Lease(acquired { handle.lease(ttl.milliseconds(), changing(timeout), it) }, this).also(held::add)
 
     /** Runs [body] with a new [lease], and revokes that when [body] returns, throws or is cancelled. */
     public suspend fun <T> withLease(ttl: Duration = DEFAULT_TTL, timeout: Duration? = null, body: suspend (Lease) -> T): T =
@@ -164,7 +173,7 @@ public sealed class Coordination {
      * @param wait throw [DistkvException.Conflict] after this time; `null` waits indefinitely.
      */
     public suspend fun lock(name: ByteArray, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
-        hold(acquired { handle.lock(name, ttl.milliseconds(), wait?.milliseconds()) })
+        hold(acquired { handle.lock(name, ttl.milliseconds(), wait?.milliseconds(), it) })
 
     /** The same for text. */
     public suspend fun lock(name: String, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
@@ -172,7 +181,7 @@ public sealed class Coordination {
 
     /** Acquires a lock if it is free; otherwise returns `null`. */
     public suspend fun tryLock(name: ByteArray, ttl: Duration = DEFAULT_TTL): Lock? =
-        acquired { handle.tryLock(name, ttl.milliseconds()) }?.let(::hold)
+        acquired { handle.tryLock(name, ttl.milliseconds(), it) }?.let(::hold)
 
     /** The same for text. */
     public suspend fun tryLock(name: String, ttl: Duration = DEFAULT_TTL): Lock? = tryLock(name.utf8(), ttl)
@@ -199,7 +208,7 @@ public sealed class Coordination {
 
     /** Suspends until elected, and publishes [value] as the leader's. [Lock.release] resigns. Otherwise like [lock]. */
     public suspend fun campaign(name: ByteArray, value: ByteArray, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
-        hold(acquired { handle.campaign(name, value, ttl.milliseconds(), wait?.milliseconds()) })
+        hold(acquired { handle.campaign(name, value, ttl.milliseconds(), wait?.milliseconds(), it) })
 
     /** The same for text. */
     public suspend fun campaign(name: String, value: String, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
@@ -222,7 +231,7 @@ public sealed class Coordination {
 
     /** Watches an election: first the current leader, if any, then each change. A `null` value means no leader. */
     public suspend fun observe(name: ByteArray, timeout: Duration? = null): Watch =
-        Watch(acquired { handle.observe(name, changing(timeout)) }, this)
+        Watch(acquired { handle.observe(name, changing(timeout), it) }, this)
 
     /** The same for text. */
     public suspend fun observe(name: String, timeout: Duration? = null): Watch = observe(name.utf8(), timeout)
@@ -230,10 +239,33 @@ public sealed class Coordination {
     private fun hold(lock: LockHandle): Lock = Lock(lock, this).also(held::add)
 }
 
-/** Like [unlessCancelled], but frees a handle that arrives together with a cancellation, so that no lock stays held. */
-private suspend fun <T : Disposable?> acquired(call: suspend () -> T): T {
+/**
+ * Like [unlessCancelled], but frees a handle that arrives together with a cancellation, so that no lock stays held. The generated
+ * call would leak that handle if it were cancelled itself, so it runs to its end and is cancelled through a token.
+ */
+private suspend fun <T : Disposable?> acquired(call: suspend (Cancel) -> T): T {
     var handle: T? = null
-    return runCatching { unlessCancelled { call().also { handle = it } } }.onFailure { handle?.destroy() }.getOrThrow()
+    val cancel = native { Cancel() }
+    val result =
+        runCatching {
+            coroutineScope {
+                ensureActive()
+                val forward =
+                    launch(Dispatchers.Unconfined, CoroutineStart.UNDISPATCHED) {
+                        try {
+                            awaitCancellation()
+                        } finally {
+                            cancel.cancel()
+                        }
+                    }
+                val outcome = runCatching { withContext(NonCancellable) { awaited { call(cancel).also { handle = it } } } }
+                forward.cancel()
+                ensureActive()
+                outcome.getOrThrow()
+            }
+        }
+    cancel.destroy()
+    return result.onFailure { handle?.destroy() }.getOrThrow()
 }
 
 /** Like [use], with a suspending [close]. */

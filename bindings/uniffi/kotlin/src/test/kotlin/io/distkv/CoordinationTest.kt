@@ -125,7 +125,7 @@ class CoordinationTest {
     @Test
     fun `a cancelled waiter does not keep the lock`(): Unit = test {
         for (context in listOf(Dispatchers.Default, Dispatchers.Unconfined)) {
-            repeat(10) { round ->
+            repeat(200) { round ->
                 val holder = db.lock("contended", ttl)
                 val waiter = launch(context, UNDISPATCHED) { db.withLock("contended", ttl) { awaitCancellation() } }
                 if (round == 0) waiter.cancelAndJoin()
