@@ -16,6 +16,7 @@ use super::poll_rate::PollRate;
 use super::storage::Storage;
 use super::storage::space::Space;
 use crate::metadata::{Change, Decision, Metadata, State};
+use crate::partition::ExpiryLimit;
 use crate::raft::Group;
 use crate::rpc::Pool;
 use crate::rpc::message::{self, reply, request};
@@ -93,8 +94,7 @@ pub(super) struct Core {
     pub(super) departed: watch::Sender<Option<Departure>>,
     pub(super) metadata: Metadata,
     pub(super) host: Host,
-    /// Keys that leaders here have deleted because their TTL or lease was over.
-    pub(super) keys_expired: AtomicU64,
+    pub(super) expiry: ExpiryLimit,
     /// Leases that leaders here have ended because they were not renewed.
     pub(super) leases_expired: AtomicU64,
     pub(super) outbox: Outbox,

@@ -38,7 +38,7 @@ mod view;
 mod watch;
 mod writer;
 
-pub use expiry::{Attaching, Expires, LeaseState};
+pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};
 pub use readers::{ReadPools, Readers};
 pub use replica::{Replica, ReplicaOptions};
 pub use transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};

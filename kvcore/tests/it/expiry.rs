@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use kvcore::api::{
-    Bytes, CallOptions, Change, Client, Error, Expiry, Kind, Node, NodeConfig, NodeOptions, Result,
-    WatchOptions,
+    Bytes, CallOptions, Change, Check, Client, Error, Expiry, Kind, Node, NodeConfig, NodeOptions,
+    Result, WatchOptions,
 };
 
 use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
@@ -41,6 +41,29 @@ fn keys_of_a_transaction_expire_after_their_ttl_with_events() {
     assert_eq!(deletes.inspect(|_| assert!(begun.elapsed() >= SHORT)).count(), 3000);
     assert_eq!(count(&client, ""), 10);
     eventually("the metric counts them", || total(&cluster, "keys_expired_total") == 3000);
+    cluster.close();
+}
+
+#[test]
+fn a_key_that_transactions_keep_locking_still_expires() {
+    let cluster = Cluster::start(3, 8, false);
+    let client = thin(&cluster);
+    let revision = put_with(&client, "hot", Expiry::After(Duration::from_secs(1))).unwrap();
+    let begun = Instant::now();
+    let check_until_gone = |writer: usize| loop {
+        assert!(begun.elapsed() < PATIENCE, "the key has not expired");
+        let put = |n| Change::Put { key: format!("{writer}/{n}").into(), value: Bytes::new() };
+        let checks = vec![Check::revision("hot", revision)];
+        if let Err(error) = client.commit(checks, (0..8).map(put).collect(), long()).wait() {
+            break assert_eq!(error.kind(), Kind::Conflict, "{error}");
+        }
+    };
+    std::thread::scope(|scope| {
+        for writer in 0..16 {
+            scope.spawn(move || check_until_gone(writer));
+        }
+    });
+    assert_eq!(get(&client, "hot").unwrap(), None);
     cluster.close();
 }
 

@@ -450,7 +450,7 @@ impl Ground {
             sizes: Mutex::default(),
             policy_confirmed: Mutex::default(),
             poll_rate: Default::default(),
-            keys_expired: Default::default(),
+            expiry: Default::default(),
             leases_expired: Default::default(),
             elections_won: 0.into(),
             stopping: AtomicBool::new(false),

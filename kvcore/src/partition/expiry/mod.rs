@@ -2,18 +2,20 @@
 //!
 //! - `apply` keeps the expiry records of keys, and deletes keys that are due. It is deterministic.
 //! - `leases` is the replicated table of the leases whose home is this partition.
-//! - `sweep` finds due keys at the leader and proposes their deletion.
+//! - `sweep` finds due keys at the leader and proposes their deletion, within the node's `limit`.
 //! - `waiters` queues requests for a held lock at the leader. It is advisory and not replicated.
 //!
 //! Values are stored as ever. An expiry applies to one revision of a key, so a plain put clears it without reading.
 
 pub(super) mod apply;
 pub(super) mod leases;
+mod limit;
 mod sweep;
 mod waiters;
 
 pub use apply::Expires;
 pub use leases::LeaseState;
+pub use limit::ExpiryLimit;
 pub use sweep::Attaching;
 pub(super) use sweep::Sweeper;
 pub(super) use waiters::Waiters;

@@ -9,11 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::apply::{Earliest, State};
 use super::leases::{LeaseState, Leases};
+use super::limit::ExpiryLimit;
 use crate::engine::{Family, keys};
 use crate::partition::elapsed::Stamper;
 use crate::partition::records;
@@ -25,7 +27,7 @@ use crate::types::transaction::Access;
 use crate::types::{Error, Outcome, ReplicaId, Result};
 
 /// Keys, and their bytes, per command.
-const KEYS: usize = 1000;
+const KEYS: usize = 128;
 const KEY_BYTES: usize = 256 * 1024;
 /// A new leader gives the holders of earlier leases this long to find it and renew. So does one that was stalled.
 const GRACE: Duration = Duration::from_secs(3);
@@ -133,18 +135,18 @@ impl Replica {
         self.group().hand_over(to).await
     }
 
-    /// Deletes the keys whose TTL is over, and counts them in `expired`.
+    /// Deletes the keys whose TTL is over.
     ///
     /// # Errors
     /// As [`write`](Replica::write) and [`read`](Replica::read).
-    pub async fn expire_keys(&self, expired: &AtomicU64) -> Result<()> {
+    pub async fn expire_keys(&self, limit: &ExpiryLimit) -> Result<()> {
         let (sweeper, group) = (&self.sweeper, self.group().tag().group);
         let _running = sweeper.running.lock().await;
         let mut uncleared = Uncleared(&sweeper.earliest, sweeper.earliest.0.lock().take());
         if let Some(from) = uncleared.1 {
             let later = keys::by_deadline(group, [sweeper.stamper.now().saturating_add(1), 0]);
             let due = keys::by_deadline(group, from)..later.clone();
-            let mut first = self.clear(due, None, expired).await?;
+            let mut first = self.clear(due, None, limit).await?;
             if first.is_none() {
                 let rest = later..keys::by_deadline(group, [u64::MAX; 2]);
                 first = self.index(rest, 1).await?.pop().map(|(key, _)| key);
@@ -163,7 +165,7 @@ impl Replica {
         &self,
         mut range: Range<Vec<u8>>,
         ended: Option<LeaseId>,
-        expired: &AtomicU64,
+        limit: &ExpiryLimit,
     ) -> Result<Option<Bytes>> {
         let mut left = None;
         loop {
@@ -171,7 +173,7 @@ impl Replica {
                 self.index(range.clone(), KEYS).await?.into_iter().unzip();
             let Some(last) = index.last() else { return Ok(left) };
             range.start = [last.as_ref(), &[0]].concat();
-            let skipped = self.expire(keys.clone(), ended, expired).await?;
+            let skipped = self.expire(keys.clone(), ended, limit).await?;
             if skipped {
                 // Without a reservation, a steady stream of transactions could keep a key locked for ever.
                 let locked = |key: &Bytes| self.locks.blocks([Access::Write(key)].into_iter());
@@ -182,7 +184,7 @@ impl Replica {
                 if !locked.is_empty()
                     && self.reserve(priority, footprint, TURN_WAIT, TURN_WAIT).await
                 {
-                    self.expire(locked, ended, expired).await?;
+                    self.expire(locked, ended, limit).await?;
                 }
             }
             if skipped && left.is_none() {
@@ -196,14 +198,14 @@ impl Replica {
         &self,
         keys: Vec<Bytes>,
         ended: Option<LeaseId>,
-        expired: &AtomicU64,
+        limit: &ExpiryLimit,
     ) -> Result<bool> {
         let command = Coordination::Expire { keys: keys.clone(), ended };
-        let Outcome::Expired { deleted, skipped } = self.submit(command).await?.into_result()?
-        else {
+        let outcome = limit.run(keys.len(), self.submit(command).boxed()).await?;
+        let Outcome::Expired { deleted, skipped } = outcome.into_result()? else {
             return Err(Error::internal("unexpected outcome of an expiry"));
         };
-        expired.fetch_add(deleted.into(), Ordering::Relaxed);
+        limit.count(deleted);
         keys.iter().for_each(|key| self.waiters.wake(key));
         Ok(skipped)
     }
@@ -251,12 +253,12 @@ impl Replica {
         Attaching(self.sweeper.attaching.clone(), entry)
     }
 
-    /// Deletes all keys of a lease that has ended, and counts them in `expired`. None can be added afterwards: a write that
+    /// Deletes all keys of a lease that has ended. None can be added afterwards: a write that
     /// found the lease alive has been applied by now, or is refused because its term is over.
     ///
     /// # Errors
     /// As [`expire_keys`](Replica::expire_keys).
-    pub async fn release_lease(&self, lease: LeaseId, expired: &AtomicU64) -> Result<()> {
+    pub async fn release_lease(&self, lease: LeaseId, limit: &ExpiryLimit) -> Result<()> {
         let term = self.term()?;
         let earlier = (lease, 0)..(lease, self.sweeper.serial.load(Ordering::SeqCst));
         while self.sweeper.attaching.lock().range(earlier.clone()).next().is_some() {
@@ -268,7 +270,7 @@ impl Replica {
         }
         let group = self.group().tag().group;
         let all = keys::by_lease(group, [lease.0, 0])..keys::by_lease(group, [lease.0, u64::MAX]);
-        while self.clear(all.clone(), Some(lease), expired).await?.is_some() {
+        while self.clear(all.clone(), Some(lease), limit).await?.is_some() {
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())

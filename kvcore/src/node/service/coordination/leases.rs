@@ -136,7 +136,7 @@ pub(super) async fn serve(
         }
         Action::Release(_) => {
             core.space.admit(true)?;
-            replica.release_lease(lease, &core.keys_expired).await?;
+            replica.release_lease(lease, &core.expiry).await?;
         }
         Action::Revoke(_) => end(core, replica, lease, LeaseStep::Revoke).await?,
     }

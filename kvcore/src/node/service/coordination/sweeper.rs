@@ -94,7 +94,7 @@ async fn work(
     let work = async {
         core.space.admit(true)?;
         match job {
-            Job::Keys => replica.expire_keys(&core.keys_expired).await,
+            Job::Keys => replica.expire_keys(&core.expiry).await,
             Job::Subscriptions => replica.end_unused_subscriptions().await,
             Job::Lease(lease) => leases::end(core, &replica, lease, LeaseStep::Expire).await,
         }

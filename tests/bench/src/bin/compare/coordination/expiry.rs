@@ -1,7 +1,7 @@
 //! Puts and gets while many keys expire at the same time.
 //!
 //! Each batch of keys gets the time until a common deadline as its TTL. The deadline is estimated from a trial load,
-//! so that it comes shortly after the last batch.
+//! so that it comes after the last batch.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -83,10 +83,17 @@ async fn measure(
     let trial = keys.div_ceil(TRIAL).max(BATCH * BATCHES_IN_FLIGHT as u64).min(keys).max(1);
     load(loader, "trial/", trial, begun + Duration::from_secs(86_400)).await?;
     let estimate = begun.elapsed().mul_f64(keys as f64 / trial as f64);
-    let deadline = Instant::now() + 2 * estimate + baseline + Duration::from_secs(5);
+    // The trial's keys fit into the memtable, so they load about twice as fast.
+    let deadline = Instant::now() + 3 * estimate + baseline + Duration::from_secs(5);
+    let begun = Instant::now();
     load(loader, PREFIX, keys, deadline).await?;
-    if count(loader).await != keys || Instant::now() + baseline / 2 > deadline {
+    let (took, stored) = (begun.elapsed(), count(loader).await);
+    println!("{keys} keys expiring: loaded in {took:.1?}, estimated {estimate:.1?}");
+    if Instant::now() + baseline / 2 > deadline {
         return Err("the expiring keys took much longer to load than the trial predicted".into());
+    }
+    if stored != keys {
+        return Err(format!("only {stored} of {keys} keys exist before their deadline"));
     }
 
     sleep_until((deadline - baseline).into()).await;

@@ -1,0 +1,73 @@
+//! The per-node limit on keys whose expiry is in flight.
+//!
+//! Every replica reads two records for each key. Unlimited, a mass expiry in all partitions at once would delay other
+//! calls by seconds.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+/// Keys in flight, per worker thread.
+const KEYS: usize = 256;
+/// A command counts for at most this long, so that a partition without a quorum does not stop expiry in the others.
+const COUNTED: Duration = Duration::from_millis(250);
+
+/// What the leaders of one node share. Create it inside the node's runtime.
+pub struct ExpiryLimit {
+    in_flight: Semaphore,
+    deleted: AtomicU64,
+}
+
+impl Default for ExpiryLimit {
+    fn default() -> ExpiryLimit {
+        let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
+        ExpiryLimit { in_flight: Semaphore::new(KEYS * workers.max(1)), deleted: AtomicU64::new(0) }
+    }
+}
+
+impl ExpiryLimit {
+    /// Runs the expiry of so many keys when there is room, in order of arrival.
+    pub(super) async fn run<F: Future + Unpin>(&self, keys: usize, mut expiry: F) -> F::Output {
+        let permit = self.in_flight.acquire_many(keys.min(KEYS) as u32).await;
+        if let Ok(done) = tokio::time::timeout(COUNTED, &mut expiry).await {
+            return done;
+        }
+        drop(permit);
+        expiry.await
+    }
+
+    pub(super) fn count(&self, deleted: u32) {
+        self.deleted.fetch_add(deleted.into(), Ordering::Relaxed);
+    }
+
+    /// The keys that expiry has deleted.
+    pub fn deleted(&self) -> u64 {
+        self.deleted.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use futures::future::join_all;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn commands_wait_for_room_but_not_for_a_stalled_one() {
+        let (limit, begun) = (ExpiryLimit::default(), Instant::now());
+        let commands = [(KEYS / 2, 10), (KEYS / 2, 10), (KEYS, 60_000), (1, 10)];
+        let started = commands.map(|(keys, millis)| {
+            let command = async move {
+                let started = begun.elapsed();
+                sleep(Duration::from_millis(millis)).await;
+                started.as_millis()
+            };
+            limit.run(keys, command.boxed())
+        });
+        assert_eq!(join_all(started).await, [0, 0, 10, 10 + COUNTED.as_millis()]);
+    }
+}
