@@ -9,7 +9,7 @@ mod coordination;
 
 use bytes::Bytes;
 pub use commands::{checks, executed, part_of, reserve};
-pub use coordination::{coordinate, expiries, expiries_to_wire, lease_call, millis};
+pub use coordination::{coordinate, expiries, expiries_to_wire, is_poll, lease_call, millis};
 
 use super::message::{self, reply, request};
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result};

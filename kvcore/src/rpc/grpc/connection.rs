@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::connection_limit::Slot;
-use crate::rpc::link::activity::{Active, Activity};
+use crate::rpc::link::activity::{Active, Activity, Usage};
 use crate::types::Result;
 
 /// How long whoever connects may take until the hello is said.
@@ -121,7 +121,7 @@ impl Connection {
     ) -> Connection {
         let stage = Arc::new(watch::Sender::new(Stage::Connected));
         let activity = Activity::default();
-        let patience = Box::pin(patience(stage.subscribe(), activity.begin(), stop));
+        let patience = Box::pin(patience(stage.subscribe(), activity.begin(Usage::Call), stop));
         let bell = Doorbell { stage, activity, slot: Arc::new(slot) };
         Connection {
             tcp,

@@ -2,23 +2,25 @@
 //!
 //! Hyper pings a silent connection and closes it if the ping times out. This module gives hyper a
 //! timer that pauses while the connection is idle. A link between two nodes, or one with a call in
-//! flight, is pinged every 500 ms; an idle client every 30 s.
+//! flight, is pinged every 500 ms; one with only polls for changes every 2.5 s, by the client; an idle one every 30 s.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, select};
 use hyper::rt::{Sleep, Timer};
 use parking_lot::Mutex;
 
-use crate::rpc::link::activity::Activity;
+use crate::rpc::link::activity::{Activity, Usage};
 
 /// Between two pings on a connection that is silent while something is under way.
 pub(super) const PING: Duration = Duration::from_millis(500);
 /// How long a ping may go unanswered: with the above, a silent peer is noticed after 2 s.
 pub(super) const PING_ANSWER: Duration = Duration::from_millis(1500);
+/// The extra time between two pings while only polls are in flight. Thousands of watchers may be connected to one node.
+const POLLING: Duration = Duration::from_secs(2);
 /// Between two pings while nothing is under way: often enough for whatever stands between the two and forgets
 /// connections, and to be rid of those whose other side is gone.
 const IDLE: Duration = Duration::from_secs(30);
@@ -56,13 +58,44 @@ impl Future for Due {
 /// Returns at the deadline if something is under way then, else once something has been for as long as it takes to a
 /// ping.
 async fn due(activity: Activity, deadline: Instant) {
+    // Hyper uses one timer for the interval and for the timeout. Only the timeout is longer than the interval.
+    let awaits_answer = deadline > tokio::time::Instant::now().into_std() + PING;
     tokio::time::sleep_until(deadline.into()).await;
     let lasting = async {
-        while !activity.is_any() {
-            activity.begun().await;
+        while !activity.has(Usage::Call) {
+            activity.begun(Usage::Call).await;
             tokio::time::sleep(PING).await;
         }
     };
+    let polling = async {
+        activity.begun(Usage::Poll).await;
+        if !awaits_answer {
+            tokio::time::sleep(POLLING).await;
+        }
+    };
     // Time is up when nothing was under way for so long, too.
-    drop(tokio::time::timeout(IDLE, lasting).await);
+    drop(tokio::time::timeout(IDLE, select(pin!(lasting), pin!(polling))).await);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn polls_alone_lengthen_the_interval_but_not_the_timeout() {
+        for (usages, interval, timeout) in [
+            (&[][..], PING + IDLE, PING_ANSWER + IDLE),
+            (&[Usage::Call], PING, PING_ANSWER),
+            (&[Usage::Poll], PING + POLLING, PING_ANSWER),
+            (&[Usage::Poll, Usage::Call], PING, PING_ANSWER),
+        ] {
+            let pings = Pings(Activity::default());
+            let _active: Vec<_> = usages.iter().map(|usage| pings.0.begin(*usage)).collect();
+            for (asked, expected) in [(PING, interval), (PING_ANSWER, timeout)] {
+                let begun = pings.now();
+                pings.sleep(asked).await;
+                assert_eq!(pings.now() - begun, expected, "{usages:?}");
+            }
+        }
+    }
 }

@@ -4,53 +4,66 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// What is under way over one connection. Cheap to clone; clones share the count.
-#[derive(Clone, Debug)]
-pub(crate) struct Activity(Arc<watch::Sender<usize>>);
+/// What a connection is used for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Usage {
+    /// Something that should finish soon.
+    Call,
+    /// A poll for changes. A client with a watch always has some in flight.
+    Poll,
+}
+
+#[derive(Default, Debug)]
+struct Counts {
+    calls: usize,
+    polls: usize,
+}
+
+impl Counts {
+    fn of(&mut self, usage: Usage) -> &mut usize {
+        if usage == Usage::Call { &mut self.calls } else { &mut self.polls }
+    }
+
+    fn has(&self, usage: Usage) -> bool {
+        0 < if usage == Usage::Call { self.calls } else { self.polls }
+    }
+}
+
+/// What is under way over one connection. Cheap to clone; clones share the counts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Activity(Arc<watch::Sender<Counts>>);
 
 /// One thing that is under way until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Active(Activity);
-
-impl Default for Activity {
-    fn default() -> Activity {
-        Activity(Arc::new(watch::Sender::new(0)))
-    }
-}
+pub(crate) struct Active(Activity, Usage);
 
 impl Activity {
     /// Notes that something more is under way.
-    pub(crate) fn begin(&self) -> Active {
-        self.0.send_if_modified(|count| {
-            *count += 1;
+    pub(crate) fn begin(&self, usage: Usage) -> Active {
+        self.0.send_if_modified(|counts| {
+            *counts.of(usage) += 1;
             // Only whoever waits for the first is woken.
-            *count == 1
+            *counts.of(usage) == 1
         });
-        Active(self.clone())
+        Active(self.clone(), usage)
     }
 
-    /// Whether anything is under way.
-    pub(crate) fn is_any(&self) -> bool {
-        *self.0.borrow() > 0
+    /// Whether anything of that kind is under way.
+    pub(crate) fn has(&self, usage: Usage) -> bool {
+        self.0.borrow().has(usage)
     }
 
-    /// Waits until something is under way.
-    pub(crate) async fn begun(&self) {
+    /// Waits until something of that kind is under way.
+    pub(crate) async fn begun(&self, usage: Usage) {
         // The sender is here, so the wait itself cannot fail.
-        drop(self.0.subscribe().wait_for(|count| *count > 0).await);
-    }
-}
-
-impl Clone for Active {
-    fn clone(&self) -> Active {
-        self.0.begin()
+        drop(self.0.subscribe().wait_for(|counts| counts.has(usage)).await);
     }
 }
 
 impl Drop for Active {
     fn drop(&mut self) {
-        self.0.0.send_if_modified(|count| {
-            *count -= 1;
+        self.0.0.send_if_modified(|counts| {
+            *counts.of(self.1) -= 1;
             false
         });
     }

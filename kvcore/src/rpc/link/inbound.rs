@@ -9,8 +9,8 @@ use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::activity::Active;
-use super::{LONGEST_WAIT, Link};
+use super::activity::{Active, Activity, Usage};
+use super::{LONGEST_WAIT, Link, usage};
 use crate::rpc::convert;
 use crate::rpc::handler::{Caller, Handler, answer};
 use crate::rpc::message::{Coordinate, Execute, Request, coordinate, execute, request};
@@ -63,7 +63,9 @@ pub(crate) struct Held {
 /// What a request holds while it is handled.
 pub(crate) struct Permit {
     _request: OwnedSemaphorePermit,
-    active: Active,
+    /// None for a poll, which holds little and ends by itself if its client is gone.
+    _active: Option<Active>,
+    activity: Activity,
     room: Room,
     answers: Budget,
     /// Whether it may have changed anything.
@@ -82,7 +84,7 @@ impl Permit {
             true => self.room.split(bytes),
             false => self.answers.take(bytes.min(limit)).map_err(|_| self.refusal(bytes, limit))?,
         };
-        Ok(Held { _room: room, _active: self.active.clone() })
+        Ok(Held { _room: room, _active: self.activity.begin(Usage::Call) })
     }
 
     /// What is said instead of an answer for which there is no room. `Overloaded`, unless the request may have changed
@@ -210,8 +212,9 @@ impl Serving {
                 .with("limit", budget.limit())
         })?;
         let answers = self.budgets.answers.clone();
-        let active = self.link.activity().begin();
-        Ok(Permit { _request: request, active, room, answers, changes: changes(body) })
+        let activity = self.link.activity().clone();
+        let _active = (usage(body) == Usage::Call).then(|| activity.begin(Usage::Call));
+        Ok(Permit { _request: request, _active, activity, room, answers, changes: changes(body) })
     }
 
     /// Stops what still runs, and waits until it has stopped.

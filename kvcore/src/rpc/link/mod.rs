@@ -22,7 +22,7 @@ use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use self::activity::{Active, Activity};
+use self::activity::{Active, Activity, Usage};
 use self::inbound::{Permit, Serving};
 use self::pending::{Abandoned, Calls, OPEN_CALLS};
 use self::send_queue::{Lane, Parcel, Queue, Refusal};
@@ -123,6 +123,7 @@ impl Link {
         let lane = Lane::of_request(&body);
         // What replicas say to each other counts, whether or not anybody waits for the answer.
         let tell = matches!(body, request::Body::Execute(_));
+        let usage = usage(&body);
         let request =
             Request { relay_to: relay_to.map_or(0, |node| node.0), timeout_ms, body: Some(body) };
         let bytes = request.encoded_len();
@@ -140,7 +141,7 @@ impl Link {
             Refusal::Closed => self.why_ended(),
         })?;
         let deadline = Instant::now() + timeout;
-        let _active = self.activity.begin();
+        let _active = self.activity.begin(usage);
         let pending = Pending { link: Arc::clone(self), call, answer, deadline, tell, _active };
         let frame = Frame { call, body: Some(frame::Body::Request(request)) };
         match self.queue.push(lane, frame, None) {
@@ -392,6 +393,13 @@ where
         }
     }
     Ending::from(&link.why_ended())
+}
+
+fn usage(body: &request::Body) -> Usage {
+    match body {
+        request::Body::Execute(execute) if convert::is_poll(execute) => Usage::Poll,
+        _ => Usage::Call,
+    }
 }
 
 #[cfg(test)]
