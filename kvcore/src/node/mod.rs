@@ -6,7 +6,7 @@
 //!
 //! - `storage`: the data directory, log and storage engine.
 //! - `host`: the partition replicas on this node.
-//! - `outbox`: queued steps of transactions.
+//! - `outbox`: queued steps of transactions; `poll_rate`: the rate limit on polls for changes.
 //! - `context`: the state that all tasks share.
 //! - `health`: failure detection and failover.
 //! - `replicas`: reconciliation, log compaction and quiescence; `rebalance`: replica moves.

@@ -3,49 +3,135 @@
 //! One change can wake thousands of polls, which all come back at once. Unlimited, they would take the processor from
 //! writes. A poll that waits its turn here loses nothing, and returns more changes. Polls that are already waiting for
 //! a change are not delayed.
+//!
+//! Most of a poll's cost is its packet. So the queued polls of one connection share a turn: their answers leave together,
+//! and the next polls arrive together.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::Mutex;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
-/// The time between two polls, times the number of worker threads.
-const INTERVAL: Duration = Duration::from_millis(1);
+use crate::rpc::Caller;
+
+/// The time between two turns, and what each poll adds to it, times the number of worker threads.
+const PER_TURN: Duration = Duration::from_millis(2);
+const PER_POLL: Duration = Duration::from_micros(100);
 /// Unused turns are kept for this long.
 const BURST: Duration = Duration::from_millis(250);
 
-/// The time of the next turn.
+/// The queue of one node.
 #[derive(Default)]
-pub(super) struct PollRate(Mutex<Option<Instant>>);
+pub(super) struct PollRate {
+    /// The time of the next turn.
+    next: tokio::sync::Mutex<Option<Instant>>,
+    /// The turns that connections wait for, by the address of their caller.
+    queued: Mutex<BTreeMap<usize, Arc<OnceCell<()>>>>,
+    /// The polls that have passed since the last turn.
+    passed: AtomicU32,
+}
+
+/// A poll's share of a turn. The last one that gives up removes the turn.
+struct Queued<'a> {
+    rate: &'a PollRate,
+    connection: usize,
+    turn: Option<Arc<OnceCell<()>>>,
+}
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        let mut queued = self.rate.queued.lock();
+        self.turn = None;
+        if queued.get(&self.connection).is_some_and(|turn| Arc::strong_count(turn) == 1) {
+            queued.remove(&self.connection);
+        }
+    }
+}
 
 impl PollRate {
-    /// Waits for a turn, in order of arrival. A caller that gives up uses none.
-    pub(super) async fn turn(&self) {
-        let mut next = self.0.lock().await;
+    /// Waits for the connection's turn, and returns what is left of the timeout.
+    pub(super) async fn queue(&self, caller: &Arc<Caller>, timeout: Duration) -> Duration {
+        let begun = Instant::now();
+        self.turn(caller).await;
+        timeout.saturating_sub(begun.elapsed())
+    }
+
+    /// Turns are given in order of arrival. A caller that gives up uses none.
+    async fn turn(&self, caller: &Arc<Caller>) {
+        let connection = Arc::as_ptr(caller).addr();
+        let turn = Some(self.queued.lock().entry(connection).or_default().clone());
+        let queued = Queued { rate: self, connection, turn };
+        if let Some(turn) = &queued.turn {
+            turn.get_or_init(|| self.wait(connection)).await;
+        }
+        self.passed.fetch_add(1, Ordering::Relaxed);
+    }
+
+    async fn wait(&self, connection: usize) {
+        let mut next = self.next.lock().await;
         let now = Instant::now();
         let oldest = now.checked_sub(BURST).unwrap_or(now);
         let turn = next.map_or(oldest, |next| next.max(oldest));
         if turn > now {
             tokio::time::sleep_until(turn).await;
         }
+        self.queued.lock().remove(&connection);
+        let cost = PER_TURN + PER_POLL * self.passed.swap(0, Ordering::Relaxed);
         let workers = Handle::current().metrics().num_workers();
-        *next = Some(turn + INTERVAL / u32::try_from(workers).unwrap_or(1).max(1));
+        *next = Some(turn + cost / u32::try_from(workers).unwrap_or(1).max(1));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+    use futures::future::join_all;
+
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_burst_passes_at_once_and_the_rest_at_the_rate() {
+    /// A limiter whose burst is used up.
+    async fn exhausted() -> PollRate {
         let (rate, begun) = (PollRate::default(), Instant::now());
-        for (polls, millis) in [(251, 0), (1000, 1000)] {
-            for _ in 0..polls {
-                rate.turn().await;
-            }
-            assert!(begun.elapsed().abs_diff(Duration::from_millis(millis)) <= INTERVAL);
+        let mut polls = 0;
+        while begun.elapsed().is_zero() {
+            rate.turn(&Arc::default()).await;
+            polls += 1;
         }
+        assert!(BURST.abs_diff((PER_TURN + PER_POLL) * polls) <= 2 * (PER_TURN + PER_POLL));
+        rate
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_the_burst_the_polls_of_a_connection_share_a_turn() {
+        let (rate, begun) = (exhausted().await, Instant::now());
+        let callers: Vec<Arc<Caller>> = (0..100).map(|_| Arc::default()).collect();
+        let polls = callers
+            .iter()
+            .cycle()
+            .take(500)
+            .map(|caller| rate.turn(caller).map(|()| begun.elapsed()).boxed_local());
+        let times = join_all(polls).await;
+        assert!(times.chunks(100).all(|round| round == &times[..100]));
+        let expected = 100 * PER_TURN + 500 * PER_POLL;
+        assert!(times[99].abs_diff(expected) <= 2 * PER_TURN, "{:?}", times[99]);
+        assert!(rate.queued.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_poll_that_gives_up_strands_no_other_and_leaves_nothing() {
+        let (rate, caller) = (exhausted().await, Arc::default());
+        let [mut first, mut second] = [(); 2].map(|()| rate.turn(&caller).boxed_local());
+        assert!(
+            futures::poll!(&mut first).is_pending() && futures::poll!(&mut second).is_pending()
+        );
+        drop(first);
+        second.await;
+        assert!(rate.turn(&caller).now_or_never().is_none());
+        assert!(rate.queued.lock().is_empty());
     }
 }

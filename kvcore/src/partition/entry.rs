@@ -50,7 +50,9 @@ impl<B: AsRef<[u8]> + Serialize> Entry<B> {
                     .zip(&self.commands)
                     .filter_map(|(index, command)| Some((index, command.mutation.expiries()?)));
                 let trailer: Trailer<&Expiries> = (stamp, expiries.collect());
+                // The estimate is several times the size of a subscription or a renewal.
                 postcard::to_extend(&trailer, bytes)
+                    .map(|bytes| bytes.into_boxed_slice().into_vec())
             }
         });
         encoded

@@ -177,7 +177,7 @@ pub(super) struct Want {
 
 /// The buffer of one watch. A slot is an index into the partitions that its filter concerns.
 pub(super) struct Buffer {
-    pub(super) filter: Filter,
+    pub(super) filter: Arc<Filter>,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -196,7 +196,7 @@ impl Buffer {
             marker: if mark_synced { Marker::AwaitsTargets } else { Marker::NotWanted },
             error: None,
         };
-        Buffer { filter, state: Mutex::new(state), changed: Notify::new() }
+        Buffer { filter: Arc::new(filter), state: Mutex::new(state), changed: Notify::new() }
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {

@@ -163,7 +163,7 @@ impl Group {
 struct Plan {
     after: u64,
     /// Sorted, without repetitions.
-    filters: Vec<Filter>,
+    filters: Vec<Arc<Filter>>,
     waits: bool,
 }
 
@@ -247,13 +247,13 @@ impl Poller<'_> {
 
     async fn request(
         &self,
-        filters: &[Filter],
+        filters: &[Arc<Filter>],
         after: u64,
         wait: Duration,
     ) -> Result<message::Polled> {
         let poll = message::Poll {
             partition: self.partition.into(),
-            filters: filters.iter().cloned().map(Into::into).collect(),
+            filters: filters.iter().map(|filter| Filter::clone(filter).into()).collect(),
             after,
             bytes: if self.client.background.hub.is_scarce() {
                 SMALL_PAGE_BYTES

@@ -132,7 +132,7 @@ impl Client {
 
     /// Lists the keys after `after`, one page whenever the watcher has taken the last.
     async fn list(&self, buffer: &Buffer, after: Bytes) -> Result<()> {
-        let Filter { exact, key } = &buffer.filter;
+        let Filter { exact, key } = &*buffer.filter;
         let start =
             if after.is_empty() { key.clone() } else { just_behind(&after).max(key.clone()) };
         let mut more = if *exact { after.is_empty() } else { start.starts_with(key) };

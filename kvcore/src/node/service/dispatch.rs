@@ -144,7 +144,7 @@ impl Handlers {
         &self,
         core: Arc<Core>,
         timer: &mut Option<InFlight>,
-        caller: &Caller,
+        caller: &Arc<Caller>,
         request: request::Body,
         timeout: Duration,
     ) -> Result<Answer> {
@@ -161,8 +161,13 @@ impl Handlers {
             request::Body::Execute(execute) => {
                 let room = self.in_flight.take(kv::weight(&execute))?;
                 // Timed in place, which saves an allocation on the hot path.
-                let timer = timer.take();
+                let (timer, poller) =
+                    (timer.take(), convert::is_poll(&execute).then(|| caller.clone()));
                 Box::pin(async move {
+                    let timeout = match poller {
+                        Some(caller) => core.poll_rate.queue(&caller, timeout).boxed().await,
+                        None => timeout,
+                    };
                     let executed = kv::run(&core, execute, room, timeout).await;
                     if let Some(timer) = timer {
                         timer.finish(executed.as_ref().err().map(Error::kind));

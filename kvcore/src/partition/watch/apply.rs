@@ -8,10 +8,11 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::feed::{Feed, Subscription};
+use super::feed::Feed;
+use super::subscriptions::Subscriptions;
 use crate::engine::{Batch, Family, View, keys};
 use crate::partition::records;
-use crate::types::watch::{Filter, Filters, Journaled};
+use crate::types::watch::{Filter, Journaled};
 use crate::types::{GroupId, Outcome, Result, Revision};
 
 /// A chunk takes no further change above this size.
@@ -63,8 +64,8 @@ pub(in crate::partition) struct Journal {
     command: Vec<Journaled>,
     /// The chunk that is being filled.
     open: Vec<u8>,
-    /// The chunks in the batch under construction.
-    unwritten: Vec<Bytes>,
+    /// The chunks in the batch under construction, with their positions.
+    unwritten: Vec<(u64, Bytes)>,
 }
 
 impl Journal {
@@ -88,10 +89,10 @@ impl Journal {
         *self = Journal::new(group, self.feed.clone());
         self.header = Header::read(view, group)?;
         self.stored = self.header;
-        let mut subscriptions = Filters::default();
+        let mut subscriptions = Subscriptions::default();
         records::each(view, keys::subscription_range(group), usize::MAX, &mut |item| {
             let (filter, start): (Filter, u64) = records::decode(&item.value)?;
-            subscriptions.insert(filter, Subscription::new(start));
+            subscriptions.insert(filter.borrowed(), start);
             Ok(())
         })?;
         self.watched = subscriptions.len() > 0;
@@ -162,7 +163,7 @@ impl Journal {
             let (position, chunk) = (self.header.position, std::mem::take(&mut self.open));
             batch.put(Family::Meta, keys::journal_from(self.group, position).start, &chunk);
             self.note_chunk(position, chunk.len());
-            self.unwritten.push(chunk.into());
+            self.unwritten.push((position, chunk.into_boxed_slice().into()));
         }
     }
 
@@ -186,16 +187,16 @@ impl Journal {
         batch: &mut Batch,
     ) -> Result<Outcome> {
         self.header.budget = journal_bytes;
-        let existed = self.feed.lock().subscriptions.get_mut(filter).is_some();
+        let existed = self.feed.lock().subscriptions.get_mut(*filter).is_some();
         if !existed {
-            let (filter, start) = (filter.copied(), self.skip_position(batch));
-            let record = records::encode(&(&filter, start))?;
+            let start = self.skip_position(batch);
+            let record = records::encode(&(filter.copied(), start))?;
             batch.put(
                 Family::Meta,
-                keys::subscription(self.group, filter.exact, &filter.key),
+                keys::subscription(self.group, filter.exact, filter.key),
                 record,
             );
-            self.feed.lock().subscribe(filter, start);
+            self.feed.lock().subscriptions.insert(*filter, start);
             self.watched = true;
         }
         Ok(Outcome::Found(existed))
@@ -208,7 +209,7 @@ impl Journal {
     ) -> Result<Outcome> {
         self.skip_position(batch);
         let mut shared = self.feed.lock();
-        for filter in filters.iter().filter(|filter| shared.unsubscribe(filter)) {
+        for filter in filters.iter().filter(|filter| shared.unsubscribe(**filter)) {
             batch.delete(Family::Meta, keys::subscription(self.group, filter.exact, filter.key));
         }
         self.watched = shared.subscriptions.len() > 0;

@@ -12,10 +12,13 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::apply::{CHUNK_OVERHEAD, Header, changes};
-use crate::types::watch::{Filter, Filters};
+use super::filters::Filters;
+use super::subscriptions::Subscriptions;
+use super::tail::Tail;
+use crate::types::watch::Filter;
 
-/// What a subscription counts besides its key.
-const SUBSCRIPTION_OVERHEAD: usize = 128;
+/// The tail keeps one in so many bytes of the journal's budget.
+const TAIL_SHARE: u64 = 64;
 
 /// The shared state of one replica. Clones share it.
 #[derive(Clone, Default)]
@@ -23,37 +26,21 @@ pub(in crate::partition) struct Feed(Arc<Mutex<Shared>>);
 
 #[derive(Default)]
 pub(super) struct Shared {
-    pub(super) subscriptions: Filters<Subscription>,
-    /// Their total weight.
-    pub(super) weight: usize,
+    pub(super) subscriptions: Subscriptions,
     /// The journal's header and size, as last written.
     pub(super) header: Header,
     pub(super) bytes: u64,
+    /// Empty until the first poll, so that followers keep none.
+    pub(super) tail: Tail,
     pub(super) waiting: BTreeMap<u64, Waiting>,
     pub(super) last_poll: u64,
     /// The term in which the use of subscriptions is being tracked, and when unused ones were last looked for.
     pub(super) tracked: Option<(u64, Instant)>,
 }
 
-/// A subscription. Only `start` is replicated.
-pub(super) struct Subscription {
-    /// Matching changes after this position are journaled.
-    pub(super) start: u64,
-    /// When it was last used at this replica, and the journal's position then.
-    pub(super) used: Option<(Instant, u64)>,
-    /// Whether its end has been proposed.
-    pub(super) ending: bool,
-}
-
-impl Subscription {
-    pub(super) fn new(start: u64) -> Subscription {
-        Subscription { start, used: None, ending: false }
-    }
-}
-
 /// A poll that waits for a change.
 pub(super) struct Waiting {
-    pub(super) filters: Arc<Filters<()>>,
+    pub(super) filters: Arc<Filters>,
     /// The most that it takes, in bytes of chunks.
     pub(super) bytes: usize,
     /// What the journal has grown by since it began to wait.
@@ -62,21 +49,11 @@ pub(super) struct Waiting {
     pub(super) wake: oneshot::Sender<(u64, Arc<[Bytes]>)>,
 }
 
-pub(super) fn weight(key: &[u8]) -> usize {
-    SUBSCRIPTION_OVERHEAD + key.len()
-}
-
 impl Shared {
-    pub(super) fn subscribe(&mut self, filter: Filter, start: u64) {
-        self.weight += weight(&filter.key);
-        self.subscriptions.insert(filter, Subscription::new(start));
-    }
-
     /// False if there is no such subscription.
-    pub(super) fn unsubscribe(&mut self, filter: &Filter<&[u8]>) -> bool {
-        let existed = self.subscriptions.remove(filter).is_some();
+    pub(super) fn unsubscribe(&mut self, filter: Filter<&[u8]>) -> bool {
+        let existed = self.subscriptions.remove(filter);
         if existed {
-            self.weight -= weight(filter.key);
             self.end_polls();
         }
         existed
@@ -96,24 +73,27 @@ impl Feed {
     }
 
     /// Replaces everything by what was loaded.
-    pub(super) fn replace(&self, mut subscriptions: Filters<Subscription>, header: Header) {
-        let weight = subscriptions.iter_mut().map(|(filter, _)| weight(filter.key)).sum();
+    pub(super) fn replace(&self, subscriptions: Subscriptions, header: Header) {
         let mut shared = self.lock();
         shared.end_polls();
-        let last_poll = shared.last_poll;
-        *shared = Shared { subscriptions, weight, header, last_poll, ..Shared::default() };
+        let (last_poll, tail) = (shared.last_poll, Tail::new(header.position));
+        *shared = Shared { subscriptions, header, tail, last_poll, ..Shared::default() };
     }
 
     /// Publishes a written batch, and hands its chunks to the polls that wait for one of its keys.
-    pub(super) fn publish(&self, header: Header, bytes: u64, chunks: Vec<Bytes>) {
+    pub(super) fn publish(&self, header: Header, bytes: u64, chunks: Vec<(u64, Bytes)>) {
         let mut shared = self.lock();
         let before = std::mem::replace(&mut shared.header, header).position;
         shared.bytes = bytes;
+        let limit = if shared.last_poll > 0 { header.budget / TAIL_SHARE } else { 0 };
+        for (position, chunk) in &chunks {
+            shared.tail.push(*position, chunk.clone(), limit);
+        }
         if chunks.is_empty() || shared.waiting.is_empty() {
             return;
         }
-        let (size, chunks) =
-            (chunks.iter().map(Bytes::len).sum::<usize>(), Arc::<[_]>::from(chunks));
+        let chunks: Arc<[Bytes]> = chunks.into_iter().map(|(_, chunk)| chunk).collect();
+        let size: usize = chunks.iter().map(Bytes::len).sum();
         let all: Vec<_> = chunks.iter().flat_map(|chunk| changes(chunk)).flatten().collect();
         let grown = size as u64 + CHUNK_OVERHEAD * chunks.len() as u64;
         let concerned = |_: &u64, waiting: &mut Waiting| {

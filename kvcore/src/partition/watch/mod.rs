@@ -2,13 +2,17 @@
 //!
 //! - `apply` journals the changes that match a subscription, and trims the journal. It is deterministic.
 //! - `feed` is what apply shares with readers: the subscriptions, the end of the journal, and the polls that wait there.
+//! - `subscriptions`, `tail` and `filters` are its data structures.
 //! - `poll` serves subscriptions and polls at the leader, and ends unused subscriptions.
 //!
 //! The journal is replicated state, so a position means the same on every replica.
 
 pub(super) mod apply;
 mod feed;
+mod filters;
 mod poll;
+mod subscriptions;
+mod tail;
 
 pub(super) use apply::Journal;
 pub(super) use feed::Feed;

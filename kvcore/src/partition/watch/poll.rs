@@ -10,18 +10,15 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::apply::{Header, changes};
-use super::feed::{Feed, Shared, Waiting, weight};
+use super::feed::{Feed, Shared, Waiting};
+use super::filters::Filters;
+use super::subscriptions::UNUSED;
 use crate::engine::{Family, Measure, keys};
 use crate::partition::replica::Replica;
 use crate::partition::{apply, records};
 use crate::types::coordination::Coordination;
-use crate::types::watch::{Filter, Filters, Journaled};
+use crate::types::watch::{Filter, Journaled};
 use crate::types::{Error, Kind, Result, Revision, limits};
-
-/// A subscription that no poll has named for this long is unused. Unused ones are looked for as often.
-const UNUSED: Duration = Duration::from_secs(60);
-/// The weight of the subscriptions that one command ends.
-const ENDED_BYTES: usize = 256 * 1024;
 
 /// The point at which a subscription was known to be active.
 pub struct Subscribed {
@@ -55,36 +52,17 @@ impl Drop for Registered<'_> {
 
 impl Shared {
     /// Notes the use of the filters, and lists those whose history after a position is incomplete.
-    fn incomplete(&mut self, filters: &[Filter], after: u64, floor: u64) -> Vec<(u32, u64)> {
-        let used = Some((Instant::now(), self.header.position));
-        let oldest = filters.iter().map(|filter| match self.subscriptions.get_mut(filter) {
-            Some(subscription) => {
-                subscription.used = used;
-                subscription.start.max(floor)
-            }
-            None => u64::MAX,
+    fn incomplete(&mut self, filters: &Filters, after: u64, floor: u64) -> Vec<(u32, u64)> {
+        let oldest = filters.all.iter().map(|filter| {
+            let subscription = self.subscriptions.touch(filter.borrowed(), self.header.position);
+            subscription.map_or(u64::MAX, |it| it.start.max(floor))
         });
         (0..).zip(oldest).filter(|(_, oldest)| *oldest > after).collect()
-    }
-
-    /// Selects the unused subscriptions that were last used before a position, least recently used first.
-    fn select_unused(&mut self, before: u64) -> Vec<Filter> {
-        let mut unused: Vec<_> = (self.subscriptions.iter_mut())
-            .filter(|(_, it)| it.used.is_none_or(|(at, to)| at.elapsed() >= UNUSED && to < before))
-            .collect();
-        unused.sort_by_key(|(_, subscription)| (subscription.used, subscription.start));
-        let mut bytes = 0;
-        let selected = unused.into_iter().map_while(|(filter, subscription)| {
-            bytes += weight(filter.key);
-            subscription.ending |= bytes <= ENDED_BYTES;
-            (bytes <= ENDED_BYTES).then(|| filter.copied())
-        });
-        selected.collect()
     }
 }
 
 /// The changes after a position that match the filters.
-fn matching(chunks: &[Bytes], filters: &Filters<()>, after: u64) -> Result<Vec<Journaled>> {
+fn matching(chunks: &[Bytes], filters: &Filters, after: u64) -> Result<Vec<Journaled>> {
     let mut found = Vec::new();
     for chunk in chunks {
         for Journaled { position, revision, key, value } in changes(chunk)? {
@@ -113,8 +91,8 @@ impl Replica {
             return Ok(subscribed);
         }
         admit()?;
-        if self.feed.lock().weight >= limits::SUBSCRIPTION_BYTES {
-            let unused = self.feed.lock().select_unused(u64::MAX);
+        if self.feed.lock().subscriptions.weight() >= limits::SUBSCRIPTION_BYTES {
+            let unused = self.feed.lock().subscriptions.select_unused(u64::MAX);
             if unused.is_empty() {
                 let message = "too many different keys and prefixes are watched; watch a common prefix instead";
                 return Err(Error::new(Kind::Overloaded, message)
@@ -124,7 +102,9 @@ impl Replica {
         }
         let subscribe = Coordination::Subscribe { filter: filter.copied(), journal_bytes };
         self.submit(subscribe).await?.into_result()?;
-        self.feed.lock().subscriptions.get_mut(filter).into_iter().for_each(|it| it.ending = false);
+        if let Some(subscription) = self.feed.lock().subscriptions.get_mut(filter.borrowed()) {
+            subscription.ending = false;
+        }
         self.subscribed(filter).await?.ok_or_else(|| {
             Error::new(Kind::Unavailable, "the subscription was ended at the same time; retry")
         })
@@ -141,8 +121,9 @@ impl Replica {
         });
         let (Header { position, floor, .. }, revision) = self.sound(read.await)?;
         let mut shared = self.feed.lock();
-        let Some(subscription) = shared.subscriptions.get_mut(filter) else { return Ok(None) };
-        subscription.used = Some((Instant::now(), position));
+        let Some(subscription) = shared.subscriptions.touch(filter.borrowed(), position) else {
+            return Ok(None);
+        };
         let oldest = subscription.start.max(floor);
         Ok((oldest <= position && !subscription.ending).then_some(Subscribed {
             position,
@@ -160,11 +141,12 @@ impl Replica {
         let Some(term) = self.group().leads_in() else { return false };
         let shared = &mut *self.feed.lock();
         match shared.tracked {
-            Some((tracked, at)) if tracked == term => shared.weight > 0 && at.elapsed() >= UNUSED,
+            Some((tracked, at)) if tracked == term => {
+                shared.subscriptions.len() > 0 && at.elapsed() >= UNUSED
+            }
             _ => {
                 // An earlier leader may have served any of them until now.
-                let used = Some((Instant::now(), shared.header.position));
-                shared.subscriptions.iter_mut().for_each(|(_, it)| it.used = used);
+                shared.subscriptions.touch_all(shared.header.position, false);
                 shared.tracked = Some((term, Instant::now()));
                 false
             }
@@ -180,9 +162,8 @@ impl Replica {
             let unused = {
                 let shared = &mut *self.feed.lock();
                 shared.tracked.iter_mut().for_each(|(_, at)| *at = Instant::now());
-                let used = (Instant::now(), shared.header.position);
-                shared.subscriptions.iter_mut().for_each(|(_, it)| _ = it.used.get_or_insert(used));
-                shared.select_unused(shared.header.floor)
+                shared.subscriptions.touch_all(shared.header.position, true);
+                shared.subscriptions.select_unused(shared.header.floor)
             };
             if unused.is_empty() {
                 return Ok(());
@@ -198,33 +179,37 @@ impl Replica {
     /// As [`read`](Replica::read).
     pub async fn poll(
         &self,
-        filters: &[Filter],
+        filters: Vec<Filter>,
         mut after: u64,
         bytes: usize,
         wait: Duration,
     ) -> Result<Polled> {
-        let (deadline, mut set) = (Instant::now() + wait, Filters::default());
-        filters.iter().for_each(|filter| set.insert(filter.clone(), ()));
-        let (set, (wake, mut woken)) = (Arc::new(set), oneshot::channel());
+        let (deadline, filters) = (Instant::now() + wait, Arc::new(Filters::new(filters)));
+        let (wake, mut woken) = oneshot::channel();
         let registered = loop {
-            {
+            let (position, recent) = {
                 let mut shared = self.feed.lock();
-                if after >= shared.header.position
-                    && shared.incomplete(filters, after, 0).is_empty()
-                {
-                    shared.last_poll += 1;
-                    let id = shared.last_poll;
-                    shared
-                        .waiting
-                        .insert(id, Waiting { filters: set.clone(), bytes, passed: 0, wake });
+                shared.last_poll += 1;
+                let (id, position) = (shared.last_poll, shared.header.position);
+                let complete = shared.incomplete(&filters, after, 0).is_empty();
+                if complete && after >= position {
+                    let waiting = Waiting { filters: filters.clone(), bytes, passed: 0, wake };
+                    shared.waiting.insert(id, waiting);
                     break Registered(&self.feed, id);
                 }
-            }
-            let (mut polled, mut more) = self.read_journal(filters, &set, after, bytes).await?;
+                (position, shared.tail.after(after, bytes).filter(|_| complete))
+            };
+            let (mut polled, mut more) = match recent {
+                Some(chunks) => {
+                    let changes = matching(&chunks, &filters, after)?;
+                    (Polled { changes, position, incomplete: Vec::new() }, false)
+                }
+                None => self.read_journal(&filters, after, bytes).await?,
+            };
             if polled.incomplete.iter().any(|(_, oldest)| *oldest == u64::MAX) {
                 // This replica may not have applied the subscription yet.
                 self.catch_up().await?;
-                (polled, more) = self.read_journal(filters, &set, after, bytes).await?;
+                (polled, more) = self.read_journal(&filters, after, bytes).await?;
             }
             let empty = polled.changes.is_empty() && polled.incomplete.is_empty();
             if more || !empty || Instant::now() >= deadline {
@@ -235,7 +220,7 @@ impl Replica {
         if !wait.is_zero()
             && let Ok(Ok((position, chunks))) = tokio::time::timeout_at(deadline, &mut woken).await
         {
-            let changes = matching(&chunks, &set, after)?;
+            let changes = matching(&chunks, &filters, after)?;
             return Ok(Polled { changes, position: position.max(after), incomplete: Vec::new() });
         }
         let mut shared = self.feed.lock();
@@ -249,12 +234,11 @@ impl Replica {
     /// Reads one page of the journal, and says whether there is more.
     async fn read_journal(
         &self,
-        filters: &[Filter],
-        set: &Arc<Filters<()>>,
+        filters: &Arc<Filters>,
         after: u64,
         bytes: usize,
     ) -> Result<(Polled, bool)> {
-        let (group, set) = (self.group().tag().group, set.clone());
+        let (group, set) = (self.group().tag().group, filters.clone());
         let view = self.group().look(|| self.engine.view())?;
         let read = self.readers.read(move || {
             let header = Header::read(view.as_ref(), group)?;

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::Instant;
 
 use super::leases;
 use crate::node::context::Core;
@@ -84,12 +83,12 @@ pub(in crate::node::service) fn partition_of(
 pub(in crate::node::service) async fn serve(
     core: &Core,
     replica: &Arc<Replica>,
-    execute: message::Execute,
+    mut execute: message::Execute,
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
     let Some(execute::Operation::Coordinate(message::Coordinate { step: Some(step) })) =
-        &execute.operation
+        &mut execute.operation
     else {
         return Err(Error::internal("the operation is not one of coordination"));
     };
@@ -174,11 +173,9 @@ async fn subscribe(
 async fn poll(
     core: &Core,
     replica: &Replica,
-    request: &message::Poll,
+    request: &mut message::Poll,
     timeout: Duration,
 ) -> Result<executed::Result> {
-    let deadline = Instant::now() + timeout.mul_f32(0.9);
-    core.poll_rate.turn().await;
     // A leader that is cut off would report no changes while another one applies them.
     if !replica.group().has_working_leader() || core.stopping.load(Ordering::Acquire) {
         return Err(Error::new(
@@ -187,12 +184,12 @@ async fn poll(
         )
         .with("partition", replica.partition()));
     }
-    let filters: Vec<Filter> = request.filters.iter().map(|it| it.clone().into()).collect();
+    let filters: Vec<Filter> =
+        std::mem::take(&mut request.filters).into_iter().map(Into::into).collect();
     let bytes = (request.bytes as usize).min(limits::PAGE_BYTES);
-    let wait = Duration::from_millis(request.wait_ms.into())
-        .min(deadline.saturating_duration_since(Instant::now()));
+    let wait = Duration::from_millis(request.wait_ms.into()).min(timeout.mul_f32(0.9));
     let Polled { changes, position, incomplete } =
-        replica.poll(&filters, request.after, bytes, wait).await?;
+        replica.poll(filters, request.after, bytes, wait).await?;
     let changes = changes.into_iter().map(|Journaled { position, revision, key, value }| {
         message::JournalChange { position, revision, key, value }
     });

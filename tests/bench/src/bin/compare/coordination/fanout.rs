@@ -26,6 +26,8 @@ struct Total {
     verified: u64,
     missing: u64,
     time: Duration,
+    /// The part of it until the last put was acknowledged.
+    writing: Duration,
 }
 
 impl Total {
@@ -63,10 +65,10 @@ pub fn run(benchmark: &Benchmark<'_>, clusters: &[Servers]) -> Value {
         });
         let mut layout = json!({ "watchers": watchers, "connections": count });
         for (system, total) in &totals {
-            let (system, rate, Total { verified, missing, .. }) =
+            let (system, rate, Total { verified, missing, time, writing }) =
                 (system.name(), total.rate(), total);
             println!(
-                "{name}, {system}: {rate:.0} events/s, {verified} verified, {missing} missing"
+                "{name}, {system}: {rate:.0} events/s, {verified} verified, {missing} missing, puts took {writing:.1?} of {time:.1?}"
             );
             layout[system] =
                 json!({ "events_per_second": rate, "verified": verified, "missing": missing });
@@ -99,6 +101,7 @@ async fn turn(
         }
     };
     join_all((0..WRITERS).map(write)).await;
+    total.writing += begun.elapsed();
     // The watchers stay open until all have finished, so that closing them is not measured.
     let received: Vec<_> = join_all(receivers).await.into_iter().map(Result::unwrap).collect();
     total.time += begun.elapsed();
