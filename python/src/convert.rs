@@ -37,6 +37,18 @@ pub fn bytes(what: &str, given: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     )))
 }
 
+/// An argument that must be a `str`.
+///
+/// # Errors
+/// `TypeError` for anything else.
+pub fn text(what: &str, given: &Bound<'_, PyAny>) -> PyResult<String> {
+    if let Ok(text) = given.cast::<PyString>() {
+        return Ok(text.to_cow()?.into_owned());
+    }
+    let type_name = given.get_type().name()?;
+    Err(PyTypeError::new_err(format!("{what} must be str, not `{type_name}`")))
+}
+
 /// A span of time given in seconds.
 ///
 /// # Errors

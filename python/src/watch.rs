@@ -217,7 +217,7 @@ impl Client {
         prefix: Option<&Bound<'py, PyAny>>,
         initial: bool,
         mark_synced: bool,
-        cursor: Option<String>,
+        cursor: Option<&Bound<'py, PyAny>>,
         timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -226,7 +226,7 @@ impl Client {
             options.prefix = prefix.map(|prefix| convert::bytes("prefix", prefix)).transpose()?;
             options.initial = initial;
             options.mark_synced = mark_synced;
-            options.cursor = cursor;
+            options.cursor = cursor.map(|cursor| convert::text("cursor", cursor)).transpose()?;
             options.timeout = convert::options(py, timeout)?.timeout;
             let client = self.share();
             self.call(

@@ -180,6 +180,11 @@ def test_close_ends_iteration_on_another_thread(kv, own):
         watch.next()
 
 
+def test_a_cursor_of_the_wrong_type_is_named(kv, own):
+    with pytest.raises(TypeError, match="cursor must be str, not `int`"):
+        kv.watch(own, cursor=7)
+
+
 def test_the_cursor_of_a_closed_watch_is_after_the_last_event_taken(kv, own):
     with kv.watch(own) as watch:
         for value in "123":
