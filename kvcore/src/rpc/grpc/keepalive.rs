@@ -70,7 +70,7 @@ async fn due(activity: Activity, deadline: Instant) {
     let polling = async {
         activity.begun(Usage::Poll).await;
         if !awaits_answer {
-            tokio::time::sleep(POLLING).await;
+            tokio::time::sleep_until((deadline + POLLING).into()).await;
         }
     };
     // Time is up when nothing was under way for so long, too.
@@ -97,5 +97,14 @@ mod tests {
                 assert_eq!(pings.now() - begun, expected, "{usages:?}");
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_interval_counts_from_the_last_frame_when_the_timer_is_set_late() {
+        let pings = Pings(Activity::default());
+        let (_active, last_frame) = (pings.0.begin(Usage::Poll), pings.now());
+        tokio::time::advance(POLLING).await;
+        pings.sleep_until(last_frame + PING).await;
+        assert_eq!(pings.now() - last_frame, PING + POLLING);
     }
 }
