@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,6 +60,8 @@ pub(in crate::partition) struct State {
     pub(in crate::partition) records: HashMap<Vec<u8>, Record>,
     /// The lowest index record in that batch.
     added: Option<[u64; 2]>,
+    /// Counts the expiries that were set, and wraps around. It only paces the sweep.
+    pub(super) set: Arc<AtomicUsize>,
     pub(in crate::partition) applied: Applied,
     pub(in crate::partition) earliest: Earliest,
     pub(in crate::partition) leases: Leases,
@@ -252,6 +255,7 @@ impl Partition {
             batch.put(Family::Meta, index_key(group, entry), key);
             record.push(entry);
             state.used = true;
+            state.set.fetch_add(1, Ordering::Relaxed);
             if let (revision, Expires::At(deadline)) = entry {
                 state.added = state.added.into_iter().chain([[deadline, revision]]).min();
             }

@@ -30,6 +30,9 @@ impl Default for ExpiryLimit {
 impl ExpiryLimit {
     /// Runs the expiry of so many keys when there is room, in order of arrival.
     pub(super) async fn run<F: Future + Unpin>(&self, keys: usize, mut expiry: F) -> F::Output {
+        if keys == 0 {
+            return expiry.await;
+        }
         let permit = self.in_flight.acquire_many(keys.min(KEYS) as u32).await;
         if let Ok(done) = tokio::time::timeout(COUNTED, &mut expiry).await {
             return done;
@@ -59,7 +62,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn commands_wait_for_room_but_not_for_a_stalled_one() {
         let (limit, begun) = (ExpiryLimit::default(), Instant::now());
-        let commands = [(KEYS / 2, 10), (KEYS / 2, 10), (KEYS, 60_000), (1, 10)];
+        let commands = [(KEYS / 2, 10), (KEYS / 2, 10), (KEYS, 60_000), (1, 10), (0, 10)];
         let started = commands.map(|(keys, millis)| {
             let command = async move {
                 let started = begun.elapsed();
@@ -68,6 +71,6 @@ mod tests {
             };
             limit.run(keys, command.boxed())
         });
-        assert_eq!(join_all(started).await, [0, 0, 10, 10 + COUNTED.as_millis()]);
+        assert_eq!(join_all(started).await, [0, 0, 10, 10 + COUNTED.as_millis(), 0]);
     }
 }

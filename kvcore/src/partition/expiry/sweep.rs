@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,8 +26,9 @@ use crate::types::expiry::LeaseId;
 use crate::types::transaction::Access;
 use crate::types::{Error, Outcome, ReplicaId, Result};
 
-/// Keys, and their bytes, per command.
+/// Keys per command: under the node's limit, and at most. Their bytes at most.
 const KEYS: usize = 128;
+const MOST_KEYS: usize = 1000;
 const KEY_BYTES: usize = 256 * 1024;
 /// A new leader gives the holders of earlier leases this long to find it and renew. So does one that was stalled.
 const GRACE: Duration = Duration::from_secs(3);
@@ -44,6 +45,7 @@ pub(in crate::partition) struct Sweeper {
     stamper: Stamper,
     earliest: Earliest,
     leases: Leases,
+    expiries_set: Arc<AtomicUsize>,
     /// Held while due keys are deleted.
     running: tokio::sync::Mutex<()>,
     serving: Mutex<Option<Serving>>,
@@ -78,12 +80,21 @@ impl Drop for Uncleared<'_> {
     }
 }
 
+/// The keys of the next command, and how many of them count towards the node's limit. Each expiry that was set since the
+/// last command exempts two keys, so that the limit cannot make the sweep slower than a steady stream of writes.
+fn step(expiries_set: usize) -> (usize, usize) {
+    let exempt = expiries_set.saturating_mul(2).min(MOST_KEYS);
+    let counted = if exempt < KEYS { KEYS } else { 0 };
+    (exempt + counted, counted)
+}
+
 impl Sweeper {
     pub(in crate::partition) fn new(state: &State, stamper: Stamper) -> Sweeper {
         Sweeper {
             stamper,
             earliest: state.earliest.clone(),
             leases: state.leases.clone(),
+            expiries_set: state.set.clone(),
             running: tokio::sync::Mutex::default(),
             serving: Mutex::default(),
             attaching: Arc::default(),
@@ -167,13 +178,16 @@ impl Replica {
         ended: Option<LeaseId>,
         limit: &ExpiryLimit,
     ) -> Result<Option<Bytes>> {
-        let mut left = None;
+        let expiries_set = || self.sweeper.expiries_set.load(Ordering::Relaxed);
+        let (mut left, mut seen) = (None, expiries_set());
         loop {
+            let before = std::mem::replace(&mut seen, expiries_set());
+            let (most, counted) = step(seen.wrapping_sub(before));
             let (index, keys): (Vec<_>, Vec<_>) =
-                self.index(range.clone(), KEYS).await?.into_iter().unzip();
+                self.index(range.clone(), most).await?.into_iter().unzip();
             let Some(last) = index.last() else { return Ok(left) };
             range.start = [last.as_ref(), &[0]].concat();
-            let skipped = self.expire(keys.clone(), ended, limit).await?;
+            let skipped = self.expire(keys.clone(), counted, ended, limit).await?;
             if skipped {
                 // Without a reservation, a steady stream of transactions could keep a key locked for ever.
                 let locked = |key: &Bytes| self.locks.blocks([Access::Write(key)].into_iter());
@@ -184,7 +198,8 @@ impl Replica {
                 if !locked.is_empty()
                     && self.reserve(priority, footprint, TURN_WAIT, TURN_WAIT).await
                 {
-                    self.expire(locked, ended, limit).await?;
+                    // The reservation would lapse while it waits for the limit.
+                    self.expire(locked, 0, ended, limit).await?;
                 }
             }
             if skipped && left.is_none() {
@@ -193,15 +208,16 @@ impl Replica {
         }
     }
 
-    /// Proposes one expiry. True if it skipped a key.
+    /// Proposes one expiry, of whose keys up to `counted` count towards the limit. True if it skipped a key.
     async fn expire(
         &self,
         keys: Vec<Bytes>,
+        counted: usize,
         ended: Option<LeaseId>,
         limit: &ExpiryLimit,
     ) -> Result<bool> {
         let command = Coordination::Expire { keys: keys.clone(), ended };
-        let outcome = limit.run(keys.len(), self.submit(command).boxed()).await?;
+        let outcome = limit.run(counted.min(keys.len()), self.submit(command).boxed()).await?;
         let Outcome::Expired { deleted, skipped } = outcome.into_result()? else {
             return Err(Error::internal("unexpected outcome of an expiry"));
         };
@@ -274,5 +290,16 @@ impl Replica {
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sweep_outpaces_writes_and_is_limited_without_them() {
+        let steps = [0, 10, 64, 400, usize::MAX].map(step);
+        assert_eq!(steps, [(128, 128), (148, 128), (128, 0), (800, 0), (1000, 0)]);
     }
 }
