@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 use crate::error::CallError;
 
-/// Gives up the call that it was handed to, from any thread, which then ends with `Cancelled`. For Swift,
-/// where a cancelled task leaves the future be; Kotlin drops the future, which comes to the same.
+/// Gives up the call that it was handed to, from any thread, which then ends with `Cancelled`. Swift does
+/// not drop the future of a cancelled task. Kotlin does, and uses this only where the result must be released.
 #[derive(Default, uniffi::Object)]
 pub struct Cancel(Mutex<State>);
 

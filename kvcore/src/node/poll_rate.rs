@@ -19,9 +19,11 @@ use tokio::time::Instant;
 
 use crate::rpc::Caller;
 
-/// The time between two turns, and what each poll adds to it, times the number of worker threads.
-const PER_TURN: Duration = Duration::from_millis(2);
-const PER_POLL: Duration = Duration::from_micros(100);
+/// What each of the first polls of a turn adds to the time until the next turn, and what each further one adds. The time is
+/// divided by the number of worker threads.
+const FIRST_POLLS: u32 = 4;
+const PER_FIRST: Duration = Duration::from_micros(1500);
+const PER_FURTHER: Duration = Duration::from_micros(100);
 /// Unused turns are kept for this long.
 const BURST: Duration = Duration::from_millis(250);
 
@@ -81,7 +83,9 @@ impl PollRate {
             tokio::time::sleep_until(turn).await;
         }
         self.queued.lock().remove(&connection);
-        let cost = PER_TURN + PER_POLL * self.passed.swap(0, Ordering::Relaxed);
+        let polls = self.passed.swap(0, Ordering::Relaxed);
+        let cost =
+            PER_FIRST * polls.min(FIRST_POLLS) + PER_FURTHER * polls.saturating_sub(FIRST_POLLS);
         let workers = Handle::current().metrics().num_workers();
         *next = Some(turn + cost / u32::try_from(workers).unwrap_or(1).max(1));
     }
@@ -102,7 +106,7 @@ mod tests {
             rate.turn(&Arc::default()).await;
             polls += 1;
         }
-        assert!(BURST.abs_diff((PER_TURN + PER_POLL) * polls) <= 2 * (PER_TURN + PER_POLL));
+        assert!(BURST.abs_diff(PER_FIRST * polls) <= 3 * PER_FIRST);
         rate
     }
 
@@ -113,12 +117,12 @@ mod tests {
         let polls = callers
             .iter()
             .cycle()
-            .take(500)
+            .take(1000)
             .map(|caller| rate.turn(caller).map(|()| begun.elapsed()).boxed_local());
         let times = join_all(polls).await;
         assert!(times.chunks(100).all(|round| round == &times[..100]));
-        let expected = 100 * PER_TURN + 500 * PER_POLL;
-        assert!(times[99].abs_diff(expected) <= 2 * PER_TURN, "{:?}", times[99]);
+        let expected = 100 * (4 * PER_FIRST + 6 * PER_FURTHER);
+        assert!(times[99].abs_diff(expected) <= 2 * expected / 100, "{:?}", times[99]);
         assert!(rate.queued.lock().is_empty());
     }
 

@@ -30,7 +30,7 @@ pub(super) struct Shared {
     /// The journal's header and size, as last written.
     pub(super) header: Header,
     pub(super) bytes: u64,
-    /// Empty until the first poll, so that followers keep none.
+    /// Empty until this replica has served a poll.
     pub(super) tail: Tail,
     pub(super) waiting: BTreeMap<u64, Waiting>,
     pub(super) last_poll: u64,
@@ -110,5 +110,27 @@ impl Feed {
                 false => (before, Arc::default()),
             }));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tail_has_no_gap_after_a_snapshot_or_before_the_first_poll() {
+        let (feed, header) =
+            (Feed::default(), |position| Header { position, floor: 0, budget: 1 << 20 });
+        let publish =
+            |position| feed.publish(header(position), 0, vec![(position, "chunk".into())]);
+        let chunks = |after| feed.lock().tail.after(after, usize::MAX).map(|chunks| chunks.len());
+        publish(1);
+        feed.lock().last_poll += 1;
+        publish(2);
+        assert_eq!([chunks(0), chunks(1)], [None, Some(1)]);
+
+        feed.replace(Subscriptions::default(), header(10));
+        publish(11);
+        assert_eq!([chunks(1), chunks(9), chunks(10)], [None, None, Some(1)]);
     }
 }
