@@ -93,7 +93,7 @@ fn write_group<'a>(page: &mut String, group: &str, items: impl Iterator<Item = &
 
 /// The comments of a header, each with what follows it up to the next blank line.
 fn items(header: &str) -> Vec<Item<'_>> {
-    let parts = header.split("/**\n").skip(1);
+    let parts = header.split("\n/**\n").skip(1);
     parts
         .filter_map(|part| part.split_once(" */\n"))
         .map(|(comment, rest)| {
@@ -150,6 +150,16 @@ mod tests {
 typedef struct distkv_node distkv_node;
 
 /**
+ * Bytes.
+ */
+typedef struct {
+  /**
+   * The first one.
+   */
+  const uint8_t *data;
+} distkv_slice;
+
+/**
  * What is called.
  */
 typedef void (*distkv_callback)(void *user_data);
@@ -176,6 +186,8 @@ distkv_error *distkv_node_id(const distkv_node *node,
             "## node\n",
             "### distkv_node_open\n",
             "### distkv_node\n\n```c\ntypedef struct distkv_node distkv_node;\n```\n\nA node.",
+            "### distkv_slice\n\n```c\ntypedef struct {\n",
+            "  const uint8_t *data;\n} distkv_slice;\n```\n\nBytes.",
             "## future\n\n### distkv_callback\n",
             "                             const char **id);\n```\n\nThe id.\n",
             "- `id`: Receives the text. It belongs to the node.\n- returns NULL, or DISTKV_CLOSED.",
