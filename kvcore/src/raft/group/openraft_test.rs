@@ -118,6 +118,10 @@ async fn a_skipped_snapshot_is_not_acknowledged_before_its_entries_are_synced() 
     );
     blocked.await.unwrap();
     let _unsynced = append(1);
+    // Snapshots have their own queue. One that overtook the append would be installed instead of skipped.
+    let raft = site.group().raft;
+    let committed = raft.with_raft_state(|state| state.local_committed().map(|at| at.index));
+    assert_eq!(committed.await.unwrap(), Some(1));
     let membership = crate::raft::membership::encode(&Default::default()).unwrap();
     let mut install = site.group().take(
         SnapshotInstall { vote, position: at(1), membership, ..SnapshotInstall::default() }.into(),
