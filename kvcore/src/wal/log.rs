@@ -195,7 +195,7 @@ impl Log {
         });
     }
 
-    /// Replaces the committed position. It goes out with one of the next syncs, never ahead of the
+    /// Replaces the committed position. It is synced with the next batch or when the log is idle, never ahead of the
     /// entries appended before; nobody waits for it, and a crash may bring back an older one. It is
     /// dropped when the log is closed or failed.
     pub fn save_committed(&self, committed: Bytes) {

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -20,6 +21,8 @@ use crate::types::{Condvar, Error, Kind, Result};
 /// Buffers kept for the next batches, and how large they may be.
 const BUFFERS: usize = 2;
 const BUFFER_BYTES: usize = 4 << 20;
+/// After this long without a batch, committed positions are written on their own.
+const IDLE: Duration = Duration::from_millis(500);
 
 /// Why the log takes no more writes: given to every caller from then on.
 #[derive(Clone, Debug)]
@@ -77,6 +80,8 @@ struct State {
     /// Committed positions that go out with the next batch behind which none waits: by then all
     /// entries that they speak of are on disk or in that batch.
     committed: BTreeMap<Tag, (Arc<Group>, Bytes)>,
+    /// Whether the writer waits without a timeout, so that a committed position must wake it.
+    parked: bool,
     buffers: Vec<Vec<u8>>,
 }
 
@@ -94,6 +99,7 @@ impl Queue {
             batches: VecDeque::new(),
             next_number: 0,
             committed: BTreeMap::new(),
+            parked: false,
             buffers: Vec::new(),
         };
         Queue {
@@ -143,7 +149,7 @@ impl Queue {
 
     /// Waits for something to do.
     pub fn next(&self) -> Next {
-        let mut state = self.state.lock();
+        let (mut state, mut idle) = (self.state.lock(), false);
         loop {
             if let Phase::Failed(_) = state.phase {
                 return Next::Failed;
@@ -156,13 +162,18 @@ impl Queue {
             }
             match state.phase {
                 Phase::Closing if state.committed.is_empty() => return Next::Closed,
-                Phase::Closing => {
+                Phase::Open if !idle => idle = self.wake.wait_for(&mut state, IDLE),
+                Phase::Open if state.committed.is_empty() => {
+                    state.parked = true;
+                    self.wake.wait(&mut state);
+                    (state.parked, idle) = (false, false);
+                }
+                _ => {
                     let mut batch = state.new_batch();
                     self.bytes.fetch_add(batch.bytes(), Ordering::Relaxed);
                     self.take_committed(&mut state, &mut batch);
                     return Next::Batch(batch);
                 }
-                Phase::Open | Phase::Failed(_) => self.wake.wait(&mut state),
             }
         }
     }
@@ -262,8 +273,11 @@ impl Open<'_> {
         Ok(())
     }
 
-    /// Buffers a committed position, in the place of the group's last one. Wakes nobody.
+    /// Buffers a committed position, in the place of the group's last one. It is written with the next batch, or after `IDLE`.
     pub fn set_committed(&mut self, group: &Arc<Group>, committed: Bytes) {
         self.state.committed.insert(group.tag, (group.clone(), committed));
+        if self.state.parked {
+            self.queue.wake.notify_one();
+        }
     }
 }
