@@ -6,7 +6,8 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
+    "distkv/v1/backup.proto",
     "distkv/v1/kv.proto",
     "distkv/v1/coordination.proto",
     "distkv/v1/cluster.proto",

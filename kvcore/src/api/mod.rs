@@ -10,13 +10,14 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! Files: `node` and `client` are the handles; `administration`, `scan`, `transaction`, `update`, `expiry`, `lease`,
+//! Files: `node` and `client` are the handles; `administration`, `backup`, `scan`, `transaction`, `update`, `expiry`, `lease`,
 //! `lock` and `watch` add operations;
 //! `op` and `callbacks` deliver results; `options`, `settings` and `settings_table` define options;
 //! `runtime`, `system` and `fork` deal with threads and the host process.
 
 mod access;
 mod administration;
+mod backup;
 mod callbacks;
 mod client;
 mod expiry;
@@ -38,6 +39,9 @@ mod transaction;
 mod update;
 mod watch;
 
+#[cfg(feature = "rocksdb")]
+pub use backup::salvage;
+pub use backup::{restore, verify_backup};
 pub use client::{Changed, Client, Entry};
 pub use fork::Process;
 pub use lease::Lease;
@@ -52,9 +56,15 @@ pub use transaction::Transaction;
 pub use update::{Step, Update};
 pub use watch::{Watch, WatchOptions};
 
+pub use crate::backup::{
+    BackupInfo, BackupOptions, Destination, OnProgress, Progress, RestoreOptions, Source,
+};
 pub use crate::client::Event;
 #[cfg(feature = "rocksdb")]
-pub use crate::node::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
+pub use crate::node::{
+    DoubtfulTransaction, Inspection, LogFiles, Salvage, SalvageReport, SalvagedGroup, StateFiles,
+    StoredReplica, Survival, inspect,
+};
 pub use crate::node::{
     MemberLevel, MemberStatus, MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove,
     RingStatus, Status, UpgradeStatus,
@@ -64,8 +74,8 @@ pub use crate::types::access::{
     UserInfo, check_name,
 };
 pub use crate::types::config::{
-    Credentials, Founding, NodeConfig, NodeOptions, Retune, StorageConfig, Timers, TlsConfig,
-    Tuning,
+    Credentials, Founding, NodeConfig, NodeOptions, Retune, ScrubConfig, StorageConfig, Timers,
+    TlsConfig, Tuning,
 };
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, ttl_from_seconds};
 pub use crate::types::limits;

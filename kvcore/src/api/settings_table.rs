@@ -173,6 +173,31 @@ pub(super) static TABLE: &[Setting] = &[
         apply: Apply::Bytes(|s, v| s.node.storage.compaction_rate = v),
     },
     Setting {
+        name: "scrub_rate",
+        value_name: "BYTES",
+        help: "Rate limit for the background check of stored data, in bytes per second; 0 disables it",
+        default: "4MiB",
+        scope: SettingScope::Node,
+        apply: Apply::Bytes(|s, v| s.node.scrub.rate = v),
+    },
+    Setting {
+        name: "scrub_interval",
+        value_name: "SECONDS",
+        help: "Seconds between two background checks of stored data",
+        default: "86400",
+        scope: SettingScope::Node,
+        apply: Apply::Seconds(|s, v| s.node.scrub.interval = v),
+    },
+    Setting {
+        name: "rebuild",
+        value_name: "BOOL",
+        help: "If the data directory is corrupt, set its files aside and rejoin under a new id; \
+               needs addresses to join",
+        default: "false",
+        scope: SettingScope::Node,
+        apply: Apply::Bool(|s, v| s.node.rebuild = v),
+    },
+    Setting {
         name: "timeout",
         value_name: "SECONDS",
         help: "Timeout in seconds for connecting, and the default timeout of each call",

@@ -10,12 +10,14 @@
 //! - `prefix` counts and deletes by prefix, and `increment` adds to counters.
 //! - `transaction` collects reads and writes for one commit.
 //! - `expiry` writes with TTLs, leases and fences. `lease` and `lock` acquire what `renewal` keeps alive.
+//! - `backup` copies a cut of the cluster into a backup, and `restore` a backup into a new cluster.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
 //!
 //! Invariant: once an attempt may have been applied, the outcome stays unknown until the partition
 //! itself reports it.
 
 mod background;
+mod backup;
 mod batcher;
 mod expiry;
 mod increment;
@@ -25,6 +27,7 @@ mod multi_key;
 mod operations;
 mod prefix;
 mod renewal;
+mod restore;
 mod retry;
 mod router;
 mod scan;

@@ -32,7 +32,7 @@ pub enum Way {
 /// The verbs over a cluster. Cheap to clone; all clones share one session.
 #[derive(Clone)]
 pub struct Client {
-    way: Way,
+    pub(super) way: Way,
     pub(super) session: Session,
     pub(super) seam: Seam,
     pub(super) limits: Limits,

@@ -105,13 +105,23 @@ impl Router {
         self.0.picture.read().members.keys().map(|node| self.0.pool.node(*node)).collect()
     }
 
+    /// A node if it has a link or can get one, and else anybody, who forwards.
+    pub(super) fn towards(&self, node: NodeId) -> Peer {
+        let known = self.0.picture.read().members.contains_key(&node);
+        self.or_anybody(known.then_some(node))
+    }
+
     /// The peer to ask about a partition: its leader if it is known, else anybody.
     pub(super) fn leader(&self, partition: PartitionId) -> Peer {
         let leader = {
             let picture = self.0.picture.read();
             picture.leaders.get(usize::from(partition.0)).copied().flatten()
         };
-        match leader.map(|node| self.0.pool.node(node)) {
+        self.or_anybody(leader)
+    }
+
+    fn or_anybody(&self, node: Option<NodeId>) -> Peer {
+        match node.map(|node| self.0.pool.node(node)) {
             // Another node may still reach it, and passes the call on.
             Some(peer) if peer.is_down() => {
                 peer.dial();

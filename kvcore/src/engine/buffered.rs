@@ -265,6 +265,10 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         Ok(full.into_iter().fold(below, cover))
     }
 
+    fn stored_view(&self) -> Result<Arc<dyn View>> {
+        self.shared.engine.view()
+    }
+
     fn flush(&self) -> Result<()> {
         self.shared.hand_down_all(CATCHING_UP)?;
         self.shared.engine.flush()

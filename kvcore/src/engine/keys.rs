@@ -18,6 +18,7 @@
 //!                            9 watch       0: the journal's header
 //!                                          1 | exact u8 | key or prefix: a subscription
 //!                                          2 | position u64: the chunk of the journal that ends there
+//!                           10 restore     the backup that was or is being restored into the running cluster
 //! ```
 //!
 //! An attempt is home u16 | index u64 | nonce u64.
@@ -48,6 +49,7 @@ const ELAPSED: u8 = 6;
 const EXPIRY: u8 = 7;
 const LEASE: u8 = 8;
 const WATCH: u8 = 9;
+const RESTORE: u8 = 10;
 
 /// What stands before each user's key of a group in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
@@ -217,6 +219,11 @@ pub fn subscription(group: GroupId, exact: bool, key: &[u8]) -> Vec<u8> {
 /// The chunks of the journal that end at a position or later.
 pub fn journal_from(group: GroupId, position: u64) -> Range<Vec<u8>> {
     tagged(group, WATCH, &[2], &position.to_be_bytes())..tagged(group, WATCH, &[3], &[])
+}
+
+/// The key of a partition's restore record.
+pub fn restore(group: GroupId) -> Vec<u8> {
+    meta(group, RESTORE)
 }
 
 fn tagged(group: GroupId, tag: u8, kind: &[u8], rest: &[u8]) -> Vec<u8> {

@@ -27,6 +27,8 @@
 //! - `rocks`: on disk, with RocksDB.
 //! - [`single_file`]: replaces `rocks` without the `rocksdb` feature; for small states.
 //! - `buffered`: a write buffer over another engine, built from `memtable` and `overlay`.
+//!
+//! `scratch` keeps changes to a read-only view in memory.
 
 pub mod batch;
 pub mod buffered;
@@ -39,6 +41,7 @@ mod page;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
 pub mod run;
+mod scratch;
 pub mod single_file;
 #[cfg(test)]
 mod testing;
@@ -58,6 +61,7 @@ pub use page::{Item, Measure, Page};
 #[cfg(feature = "rocksdb")]
 pub use rocks::{DiskEngine, RocksEngine, RocksOptions, StoppedEngine, forget_damaged};
 pub use run::{Content, Part, Ranges, Run};
+pub use scratch::{ScratchEngine, overlaid};
 pub use single_file::WholeEngine;
 #[cfg(test)]
 pub(crate) use testing::faulty::Guarded;
@@ -75,6 +79,9 @@ pub enum Family {
     /// What a node remembers about each group.
     Meta,
 }
+
+/// A page of at least this many bytes is read ahead, and does not displace what is cached.
+pub const BULK_BYTES: usize = 2 * 1024 * 1024;
 
 /// What [`Engine::export`] makes, one run for each call of `next`.
 pub type Runs = Box<dyn Iterator<Item = Result<Run>> + Send>;
@@ -198,6 +205,14 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// # Errors
     /// `Internal` when the engine cannot make one.
     fn view(&self) -> Result<Arc<dyn View>>;
+
+    /// A view that may lack recent writes, for checking what is stored. Taking it does not affect writes.
+    ///
+    /// # Errors
+    /// As [`view`](Engine::view).
+    fn stored_view(&self) -> Result<Arc<dyn View>> {
+        self.view()
+    }
 
     /// Returns once everything that was written before the call is on stable storage.
     ///

@@ -21,6 +21,12 @@ pub fn stored(view: &dyn View) -> Result<State> {
     stored.map_or(Ok(State::default()), |bytes| State::decode(&bytes))
 }
 
+/// The state machine, for replaying the log of a stopped node.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn state_machine(engine: Arc<dyn Engine>) -> Box<dyn Apply> {
+    Box::new(Map::new(engine, Publisher::new().0))
+}
+
 /// The metadata group's state on this node.
 pub(super) struct Map {
     engine: Arc<dyn Engine>,

@@ -21,6 +21,8 @@ mod replica;
 mod state;
 mod watch;
 
+#[cfg(feature = "rocksdb")]
+pub(crate) use apply::state_machine;
 pub use apply::stored;
 pub use change::{Change, Decision, NewMember};
 pub use policy::{Policy, Rights};

@@ -137,8 +137,33 @@ impl Policy {
         AccessList { users: users.collect(), roles: roles.collect() }
     }
 
+    /// The changes that turn the default policy into this one.
+    pub fn changes(&self) -> Vec<AccessChange> {
+        let mut changes = Vec::new();
+        for (role, grants) in self.roles.iter().filter(|(role, _)| *role != ADMIN_ROLE) {
+            changes.push(AccessChange::AddRole { role: role.clone() });
+            for (prefix, &permission) in grants {
+                changes.push(AccessChange::GrantPrefix {
+                    role: role.clone(),
+                    prefix: prefix.clone(),
+                    permission,
+                });
+            }
+        }
+        for (user, User { roles, .. }) in self.users.iter().filter(|(user, _)| *user != ROOT_USER) {
+            changes.push(AccessChange::AddUser { user: user.clone() });
+            for role in roles {
+                changes.push(AccessChange::GrantRole { user: user.clone(), role: role.clone() });
+            }
+        }
+        for (&hash, Token { id, user }) in &self.tokens {
+            changes.push(AccessChange::AddToken { user: user.clone(), id: id.clone(), hash });
+        }
+        changes
+    }
+
     /// The policy after a change. A new user gets `session_key`.
-    pub(super) fn changed(mut self, change: AccessChange, session_key: [u8; 16]) -> Result<Policy> {
+    pub(crate) fn changed(mut self, change: AccessChange, session_key: [u8; 16]) -> Result<Policy> {
         match change {
             AccessChange::AddUser { user } => {
                 check_custom(&user, &[NODE_USER])?;

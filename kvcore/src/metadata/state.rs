@@ -180,6 +180,16 @@ impl State {
         replica.0 < self.next_replica && self.hosted(partition, node) != Some(replica)
     }
 
+    /// The metadata of a cluster that is yet to be founded, and will keep this policy.
+    pub(crate) fn unfounded(policy: Policy) -> State {
+        State { level: level::SUPPORTED, policy: Arc::new(policy), ..State::default() }
+    }
+
+    /// The id that a founder's replica of a partition gets.
+    pub(crate) fn founding_replica(partition: PartitionId) -> ReplicaId {
+        ReplicaId(Metadata::FOUNDER.0 + 1 + u64::from(partition.0))
+    }
+
     /// Makes one change, or says why not.
     pub(super) fn change(&mut self, change: Change) -> Decision {
         match change {
@@ -244,10 +254,10 @@ impl State {
         self.config = config;
         // The founder's metadata replica is the first of all: it exists before there is anybody who
         // could issue its id.
-        self.next_replica = Metadata::FOUNDER.0 + 1;
+        self.next_replica = State::founding_replica(PartitionId(self.config.partitions)).0;
         self.members.insert(node, founder.into_member(Metadata::FOUNDER));
         for partition in 0..self.config.partitions {
-            let id = self.issue();
+            let id = State::founding_replica(PartitionId(partition));
             if let Some(assignment) = self.table.assignment_mut(PartitionId(partition)) {
                 let replicas = vec![Replica { id, node }];
                 *assignment = Assignment { replicas, preferred: Some(node) };

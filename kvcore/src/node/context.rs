@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::host::Host;
 use super::outbox::Outbox;
+use super::pinned_views::PinnedViews;
 use super::poll_rate::PollRate;
 use super::storage::Storage;
 use super::storage::space::Space;
@@ -21,7 +22,7 @@ use crate::raft::Group;
 use crate::rpc::Pool;
 use crate::rpc::message::{self, reply, request};
 use crate::types::config::NodeOptions;
-use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result};
+use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result, Seam};
 
 /// Why a node serves no longer although nobody has closed it.
 #[derive(Clone, Debug)]
@@ -71,6 +72,14 @@ pub(super) struct Measured {
     pub(super) whole: bool,
 }
 
+/// Counters of the background scrub.
+#[derive(Default)]
+pub(super) struct Scrubbed {
+    pub(super) bytes: AtomicU64,
+    pub(super) passes: AtomicU64,
+    pub(super) errors: AtomicU64,
+}
+
 /// A running node, as its parts see it.
 pub(super) struct Core {
     pub(super) node: NodeId,
@@ -99,6 +108,9 @@ pub(super) struct Core {
     pub(super) leases_expired: AtomicU64,
     pub(super) outbox: Outbox,
     pub(super) poll_rate: PollRate,
+    pub(super) pinned: PinnedViews,
+    pub(super) scrubbed: Scrubbed,
+    pub(super) seam: Seam,
 }
 
 impl Core {
@@ -205,7 +217,7 @@ impl Core {
         let leader = match self.metadata.group().leader() {
             Some((_, node)) if node != self.node => node,
             _ => {
-                return Err(Error::new(Kind::Unavailable, "the metadata group has no leader"));
+                return Err(Error::no_leader("the metadata group has no leader"));
             }
         };
         let propose = message::Propose { command: change.encode()? };

@@ -7,6 +7,7 @@
 //! - `storage`: the data directory, log and storage engine.
 //! - `host`: the partition replicas on this node.
 //! - `outbox`: queued steps of transactions; `poll_rate`: the rate limit on polls for changes.
+//! - `pinned_views`: the views of backups in progress; `offline`: restore and salvage, without a running node.
 //! - `context`: the state that all tasks share.
 //! - `health`: failure detection and failover.
 //! - `replicas`: reconciliation, log compaction and quiescence; `rebalance`: replica moves.
@@ -24,7 +25,9 @@ mod health;
 mod host;
 mod lifecycle;
 mod metrics;
+mod offline;
 mod outbox;
+mod pinned_views;
 mod poll_rate;
 mod rebalance;
 mod replicas;
@@ -38,5 +41,8 @@ pub use admin::status::{MemberStatus, Report, Status};
 pub use admin::upgrade::{MemberLevel, UpgradeStatus};
 pub use context::Departure;
 pub use lifecycle::start::Node;
+pub use offline::restore::restore;
+#[cfg(feature = "rocksdb")]
+pub use offline::salvage::{DoubtfulTransaction, Salvage, SalvageReport, SalvagedGroup, Survival};
 #[cfg(feature = "rocksdb")]
 pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};

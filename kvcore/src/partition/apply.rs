@@ -7,11 +7,13 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
+use super::backup::Restore;
 use super::entry::Entry;
 use super::expiry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
-use super::readers::Readers;
+use super::readers::{ReadPools, Readers};
+use super::records;
 use super::sessions::{Sessions, Verdict, untimely};
 use super::transactions::{self, Locks};
 use super::watch::{Feed, Journal};
@@ -19,7 +21,7 @@ use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
 use crate::types::{
     Bug, Change, Command, Error, GroupId, Kind, Mutation, Outcome, PartitionId, Result, Revision,
-    planted,
+    limits, planted,
 };
 use crate::wal::Position;
 
@@ -51,6 +53,7 @@ pub(super) struct Partition {
     pub(super) locks: Locks,
     pub(super) expiry: expiry::apply::State,
     pub(super) journal: Journal,
+    pub(super) restore: Restore,
     /// That of the header, for who proposes.
     log_time: LogTime,
     sessions: Sessions,
@@ -102,6 +105,7 @@ impl Partition {
             locks: Locks::default(),
             expiry: expiry::apply::State::default(),
             journal: Journal::new(group, Feed::default()),
+            restore: Restore::default(),
             log_time: LogTime::default(),
             sessions: Sessions::new(group, session_limit),
             unwritten: Unwritten::default(),
@@ -110,9 +114,24 @@ impl Partition {
         }
     }
 
+    /// A partition that belongs to no running replica.
+    pub(super) fn offline(partition: PartitionId, engine: Arc<dyn Engine>) -> Partition {
+        Partition::new(
+            partition,
+            engine,
+            limits::SESSIONS_PER_PARTITION,
+            ReadPools::default().apply,
+        )
+    }
+
     /// How far log time has come, from now on.
     pub(super) fn log_time(&self) -> LogTime {
         self.log_time.clone()
+    }
+
+    pub(super) fn store_header(&self, batch: &mut Batch) -> Result<()> {
+        batch.put(Family::Meta, keys::state(self.group), records::encode(&self.header)?);
+        Ok(())
     }
 
     /// The state of a key, including the batch under construction.
@@ -141,7 +160,8 @@ impl Partition {
     }
 
     fn change(&mut self, mutation: &Mutation<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
-        if self.locks.blocks(mutation.accesses()) {
+        let closed = self.restore.in_progress() && mutation.accesses().next().is_some();
+        if closed || self.locks.blocks(mutation.accesses()) {
             return Ok(Outcome::Contended);
         }
         if let Some(refused) = self.conflict(mutation, batch)? {
@@ -236,6 +256,12 @@ impl Partition {
     }
 }
 
+/// A partition's state machine, for replaying the log of a stopped node.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn state_machine(partition: PartitionId, engine: Arc<dyn Engine>) -> Box<dyn Apply> {
+    Box::new(Partition::offline(partition, engine))
+}
+
 impl Apply for Partition {
     fn load(&mut self) -> Result<()> {
         let view = self.engine.view()?;
@@ -244,6 +270,7 @@ impl Apply for Partition {
         transactions::apply::load(&self.locks, view.as_ref(), self.group)?;
         self.expiry.load(view.as_ref(), self.group)?;
         self.journal.load(view.as_ref())?;
+        self.restore.load(view.as_ref(), self.group)?;
         self.sessions.load(view.as_ref())
     }
 
@@ -273,10 +300,7 @@ impl Apply for Partition {
         });
         let outcomes: Result<Vec<Outcome>> = outcomes.collect();
         self.journal.end_entry(batch)?;
-        let header = postcard::to_stdvec(&self.header).map_err(|error| {
-            Error::internal("partition header cannot be encoded").because(error)
-        })?;
-        batch.put(Family::Meta, keys::state(self.group), header);
+        self.store_header(batch)?;
         Ok(Reply::Outcomes(outcomes?))
     }
 

@@ -11,6 +11,7 @@
 //!   point-in-time `view`. `readers` runs reads that may block on the disk.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
+//! - `backup` exports a pinned view, and restores keys.
 //! - `entry` and `records` encode log entries and stored records.
 //! - `verify` checks the data of a stopped node, and `fuzzing` exposes the decoders.
 //!
@@ -18,6 +19,7 @@
 //! counter, its log time, and one record per response that a retry may still need.
 
 mod apply;
+mod backup;
 mod elapsed;
 mod entry;
 mod expiry;
@@ -38,6 +40,9 @@ mod view;
 mod watch;
 mod writer;
 
+#[cfg(feature = "rocksdb")]
+pub(crate) use apply::state_machine;
+pub use backup::{Export, Importer, Pinned, Summary, commits};
 pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};
 pub use readers::{ReadPools, Readers};
 pub use replica::{Replica, ReplicaOptions};

@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
 use super::elapsed::{Stamp, Stamper};
@@ -82,9 +83,20 @@ impl Gathered {
     }
 }
 
+/// A request to propose nothing until a deadline, or until `resumed` is closed.
+struct Pause {
+    until: Instant,
+    drained: oneshot::Sender<()>,
+    resumed: oneshot::Receiver<()>,
+}
+
+/// Ends a pause when it is dropped.
+pub(super) type Paused = oneshot::Sender<()>;
+
 /// The queue in front of a partition's log. Dropping it ends its task once what waits is done.
 pub(super) struct Proposer {
     queue: mpsc::Sender<Place>,
+    pauses: mpsc::Sender<Pause>,
     level: Arc<AtomicU8>,
 }
 
@@ -92,8 +104,18 @@ impl Proposer {
     pub(super) fn start(group: Group, calendar: Calendar, stamper: Stamper) -> Proposer {
         let (queue, waiting) = mpsc::channel(QUEUE);
         let level = Arc::<AtomicU8>::default();
-        tokio::spawn(run(group, calendar, stamper, level.clone(), waiting));
-        Proposer { queue, level }
+        let (pauses, requested) = mpsc::channel(1);
+        tokio::spawn(run(group, calendar, stamper, level.clone(), waiting, requested));
+        Proposer { queue, pauses, level }
+    }
+
+    /// Keeps new commands waiting in the queue, until a deadline at most. Returns once the entries in flight are applied;
+    /// `None` if the deadline comes first.
+    pub(super) async fn pause(&self, until: Instant) -> Option<Paused> {
+        let ((drained, is_drained), (paused, resumed)) = (oneshot::channel(), oneshot::channel());
+        self.pauses.try_send(Pause { until, drained, resumed }).ok()?;
+        tokio::time::timeout_at(until, is_drained).await.ok()?.ok()?;
+        Some(paused)
     }
 
     /// Proposes entries at that feature level from now on.
@@ -154,6 +176,7 @@ async fn run(
     stamper: Stamper,
     level: Arc<AtomicU8>,
     mut waiting: mpsc::Receiver<Place>,
+    mut pauses: mpsc::Receiver<Pause>,
 ) {
     let (mut under_way, mut stranded) = (FuturesUnordered::new(), FuturesUnordered::new());
     let mut window = 1;
@@ -161,6 +184,17 @@ async fn run(
         tokio::select! {
             Some(entry) = under_way.next(), if !under_way.is_empty() => stranded.extend(entry),
             Some(()) = stranded.next(), if !stranded.is_empty() => {}
+            Some(Pause { until, drained, resumed }) = pauses.recv() => {
+                let paused = async {
+                    while let Some(entry) = under_way.next().await {
+                        stranded.extend(entry);
+                    }
+                    if drained.send(()).is_ok() {
+                        drop(resumed.await);
+                    }
+                };
+                drop(tokio::time::timeout_at(until, paused.boxed()).await);
+            }
             first = waiting.recv(), if under_way.len() < window && stranded.len() < STRANDED => {
                 let Some(first) = first else { break };
                 let gathered = gather(&first, &mut waiting);

@@ -109,9 +109,10 @@ impl Barrier {
     /// Asks the leader, and catches up with it.
     async fn ask(&self) -> Result<u64> {
         let group = self.group.tag().group;
-        let (leader, node) = self.group.leader().ok_or_else(|| {
-            Error::new(Kind::Unavailable, "the partition has no leader").with("group", group)
-        })?;
+        let (leader, node) = self
+            .group
+            .leader()
+            .ok_or_else(|| Error::no_leader("the partition has no leader").with("group", group))?;
         let deadline = Instant::now() + ASK;
         let ask = message::ReadIndex { group: group.number(), to: leader.0 };
         let answer = self.pool.node(node).call(ask.into(), ASK).await.map_err(in_vain)?;

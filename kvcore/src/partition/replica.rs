@@ -66,7 +66,7 @@ pub struct Replica {
     pub(super) locks: Locks,
     pub(super) reservations: Reservations,
     pub(super) seam: Seam,
-    barrier: Barrier,
+    pub(super) barrier: Barrier,
     lease: Lease,
     pub(super) engine: Arc<dyn Engine>,
     stopped: AtomicBool,
@@ -74,6 +74,8 @@ pub struct Replica {
     pub(super) sweeper: Sweeper,
     pub(super) waiters: Waiters,
     pub(super) feed: Feed,
+    /// Whether a restore is in progress.
+    pub(super) restoring: Arc<AtomicBool>,
 }
 
 impl Replica {
@@ -92,6 +94,7 @@ impl Replica {
         );
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
         let (locks, feed) = (apply.locks.clone(), apply.journal.feed.clone());
+        let restoring = apply.restore.flag();
         let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone());
         let group = Group::start(GroupOptions {
@@ -123,6 +126,7 @@ impl Replica {
             sweeper,
             waiters: Waiters::default(),
             feed,
+            restoring,
         })
     }
 

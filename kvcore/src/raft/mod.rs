@@ -49,6 +49,7 @@ pub use group::{Group, GroupOptions, Health};
 pub use snapshot::staging::Staging;
 pub use storage::log_store::{LogStore, Weight};
 pub use storage::memory_log::MemoryLog;
+pub(crate) use storage::offline;
 pub use storage::state_machine::Apply;
 pub use types::Reply;
 

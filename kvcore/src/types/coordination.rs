@@ -1,4 +1,4 @@
-//! The logged commands of TTLs, leases, locks and watches. They need feature level 4.
+//! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), and restores (level 5).
 
 use std::time::Duration;
 
@@ -52,6 +52,21 @@ pub enum Coordination<B = Bytes> {
     },
     /// Ends subscriptions.
     Unsubscribe(Vec<Filter<B>>),
+    /// A step in restoring the backup with this id.
+    Restore(u64, RestoreStep<B>),
+}
+
+/// A step of a restore. Each can be repeated, and answers whether the partition still takes the backup's keys.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RestoreStep<B = Bytes> {
+    /// Changes nothing.
+    Check,
+    /// Raises the revision counter to this, and closes the partition to clients.
+    Begin(Revision),
+    /// Stores keys, encoded as in a backup.
+    Records(B),
+    /// Opens the partition to clients.
+    Finish,
 }
 
 /// A change to a lease.
@@ -92,7 +107,8 @@ impl<B: AsRef<[u8]>> Coordination<B> {
         64 + match self {
             Coordination::Acquire { key, value, .. } => bytes(key) + bytes(value),
             Coordination::SetTtl { key, .. } => bytes(key),
-            Coordination::Lease(..) => 0,
+            Coordination::Restore(_, RestoreStep::Records(records)) => bytes(records),
+            Coordination::Lease(..) | Coordination::Restore(..) => 0,
             Coordination::Expire { keys, .. } => keys.iter().map(bytes).sum(),
             Coordination::Subscribe { filter, .. } => bytes(&filter.key),
             Coordination::Unsubscribe(filters) => filters.iter().map(|it| bytes(&it.key)).sum(),

@@ -141,6 +141,16 @@ impl Error {
         Error::new(Kind::Internal, message)
     }
 
+    /// A group has no leader, perhaps because it has lost its quorum.
+    pub(crate) fn no_leader(cause: &str) -> Error {
+        Error::new(
+            Kind::Unavailable,
+            format!(
+                "{cause}; if this persists, check that most nodes are up, and see docs/recovery.md"
+            ),
+        )
+    }
+
     /// The refusal of an operation that has waited too long for a transaction.
     pub(crate) fn locked() -> Error {
         Error::new(

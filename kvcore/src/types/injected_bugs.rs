@@ -35,6 +35,10 @@ pub enum Bug {
     EarlyExpiry,
     /// Writes ignore their fence.
     UncheckedFence,
+    /// A backup neither pauses writes nor confirms that its views are of one instant.
+    UnconfirmedCut,
+    /// A backup discards the staged writes of committed transactions.
+    UnresolvedCut,
 }
 
 /// Whether that bug is planted.

@@ -19,8 +19,11 @@ pub const TRANSACTIONS: FeatureLevel = 3;
 /// Partitions log TTLs, leases and subscriptions, and journal changes for watches.
 pub const COORDINATION: FeatureLevel = 4;
 
+/// Partitions log the restore of a backup into a running cluster.
+pub const RESTORE: FeatureLevel = 5;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = COORDINATION;
+pub const SUPPORTED: FeatureLevel = RESTORE;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

@@ -11,7 +11,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
         None,
         &[
             "types",
-            "placement engine wal",
+            "placement engine wal backup",
             "rpc",
             "raft client",
             "partition metadata",
@@ -27,7 +27,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
         &[
             "storage",
             "host",
-            "outbox poll_rate",
+            "outbox poll_rate pinned_views offline",
             "context",
             "health",
             "replicas rebalance",

@@ -10,7 +10,7 @@ use self_cell::self_cell;
 use super::options::MIB;
 use super::{Database, error, handle};
 use crate::engine::page::Filling;
-use crate::engine::{Family, Measure, Page, View};
+use crate::engine::{BULK_BYTES, Family, Measure, Page, View};
 use crate::types::Result;
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, Database>;
@@ -25,7 +25,7 @@ self_cell! {
     }
 }
 
-/// Whoever reads so many bytes at once copies a part of the state rather than looking something up.
+/// The page size for exports.
 pub(super) const COPY_BYTES: usize = 4 * MIB;
 
 /// What is read ahead when much is read.
@@ -70,7 +70,7 @@ impl View for RocksView {
         }
         let handle = handle(self.snapshot.borrow_owner(), family)?;
         let mut options = ReadOptions::default();
-        if measure.bytes >= COPY_BYTES {
+        if measure.bytes >= BULK_BYTES {
             read_once(&mut options);
         }
         options.set_iterate_lower_bound(range.start);

@@ -1,5 +1,5 @@
-//! What a node does about [incarnations](crate::rpc::Incarnations): it stores those of its peers, stops when peers
-//! reject its own, and rejoins under a new id if its data directory is an old copy.
+//! What a node does about [incarnations](crate::rpc::Incarnations): it stores those of its peers, and stops when
+//! peers reject its own.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,17 +9,14 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::bootstrap::Seeker;
 use crate::metadata::Member;
 use crate::node::context::{Core, Departure};
 use crate::node::storage::Storage;
-use crate::node::storage::directory::{Directory, PEERS};
-use crate::node::storage::identity::Identity;
+use crate::node::storage::directory::PEERS;
 use crate::raft::blocking;
 use crate::rpc::{self, PeerRecord, Pool, Rejection};
-use crate::types::config::NodeOptions;
 use crate::types::os::replace_file;
-use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
+use crate::types::{Kind, NodeId, Seam};
 
 /// How often the file is written while it changes.
 const SAVE: Duration = Duration::from_secs(10);
@@ -148,83 +145,4 @@ pub(crate) async fn run(core: Arc<Core>) {
         reason = watching => drop(core.departed.send_replace(Some(Departure::Damaged(reason)))),
     }
     save(&core).await;
-}
-
-/// A member that was started on an old copy of its data directory.
-pub(crate) struct OldCopy {
-    node: NodeId,
-    cluster: ClusterId,
-    address: String,
-    peers: Vec<String>,
-    security: rpc::Security,
-}
-
-impl OldCopy {
-    /// # Errors
-    /// `InvalidArgument` for a duplicate; `Corruption` for a copy at another address, which is not meant to replace the member.
-    pub(crate) fn of(core: &Core, rejection: Rejection) -> Result<OldCopy> {
-        let state = core.state();
-        if rejection == Rejection::Duplicate {
-            return Err(rejection.error().into_kind(Kind::InvalidArgument).with("node", core.node));
-        }
-        if let Some(member) =
-            state.members.get(&core.node).filter(|member| member.address != core.address)
-        {
-            let remedy =
-                "start it at the member's address to rebuild it, or use an empty directory";
-            return Err(Error::new(Kind::Corruption, format!("{}; {remedy}", rejection.error()))
-                .with("member_address", &member.address));
-        }
-        let others = state.members.keys().filter(|node| **node != core.node);
-        let peers = others.filter_map(|node| core.pool.address(*node)).collect();
-        Ok(OldCopy {
-            node: core.node,
-            cluster: core.cluster,
-            address: core.address.clone(),
-            peers,
-            security: core.pool.security().clone(),
-        })
-    }
-
-    /// Joins under a new id in the member's place, then sets the old files aside. The cluster accepts that only if every
-    /// group has a quorum without the member; until then nothing changes. Returns the configuration to start with.
-    pub(crate) async fn replace(
-        self,
-        directory: Arc<Directory>,
-        mut config: NodeOptions,
-        seam: &Seam,
-        deadline: Instant,
-    ) -> Result<NodeOptions> {
-        tracing::warn!(node = %self.node, "{}; rejoining under a new id", Rejection::RolledBack.error());
-        if self.peers.is_empty() {
-            return Err(Rejection::RolledBack.error());
-        }
-        (config.join, config.bootstrap, config.bootstrap_expect) = (self.peers, false, None);
-        let identity = Identity::new(seam);
-        let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
-        let pool = Pool::with_security(client, None, &config.limits, seam.clone(), self.security);
-        let seeker = Seeker {
-            node: identity.node,
-            address: &self.address,
-            config: &config,
-            pool: &pool,
-            seam,
-        };
-        let joined = seeker.find(deadline).await;
-        pool.close().await;
-        joined.map_err(|error| {
-let message = format!("the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
-                 or accept the loss of later writes by stopping all nodes and deleting their {PEERS}");
-Error::new(error.kind(), message).because(error) })?;
-        blocking(move || {
-            directory.set_aside(self.node)?;
-            identity.save(directory.path())
-        })
-        .await?;
-        tracing::warn!(
-            "the old files are kept as *.old-{}; delete them once the cluster is healthy",
-            self.node
-        );
-        Ok(config)
-    }
 }

@@ -14,9 +14,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::bootstrap::{Seeker, found};
-use super::incarnation::{self, OldCopy};
+use super::incarnation;
 use super::listen::{Listening, listen};
 use super::readiness::Readiness;
+use super::rebuild::Rebuild;
 use super::storage::{abandon, close, mend, release};
 use super::{readiness, removal};
 use crate::metadata::{Metadata, MetadataOptions};
@@ -25,7 +26,7 @@ use crate::node::context::{Core, Departure};
 use crate::node::health::{check_quorum, disk_monitor, failover, liveness, report};
 use crate::node::host::Host;
 use crate::node::rebalance::{catch_up, executor, scheduler};
-use crate::node::replicas::{log_compaction, quiescence, reconciler};
+use crate::node::replicas::{log_compaction, quiescence, reconciler, scrub};
 use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::transactions::resolver;
@@ -95,15 +96,19 @@ impl Node {
             let ground = Ground::lay(config.clone(), seam.clone()).await?;
             let (pool, handlers, directory) =
                 (ground.pool.clone(), ground.handlers.0.clone(), ground.directory.clone());
-            let mut old_copy = None;
+            let (member, mut old_copy) = (ground.member(), None);
             let error = match ground.build(deadline, &mut old_copy).await {
                 Ok(node) => return Ok(node),
                 Err(error) => error,
             };
             handlers.close();
             pool.close().await;
-            let Some((old_copy, directory)) = old_copy.zip(directory) else { return Err(error) };
-            config = old_copy.replace(directory, config, &seam, deadline).await?;
+            let (rebuild, directory) = match (old_copy, member, directory) {
+                (Some(old_copy), _, Some(directory)) => (old_copy, directory),
+                (None, Some(member), Some(directory)) => (member.after(error, &config)?, directory),
+                _ => return Err(error),
+            };
+            config = rebuild.replace(directory, config, &seam, deadline).await?;
         }
     }
 
@@ -128,6 +133,7 @@ impl Node {
         tasks.spawn(access::run(core.clone()).boxed());
         tasks.spawn(resolver::run(core.clone()).boxed());
         tasks.spawn(sweeper::run(core.clone()).boxed());
+        tasks.spawn(scrub::run(core.clone()).boxed());
         tasks.spawn(report::run(core.clone()).boxed());
         tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()).boxed());
         tasks.spawn(incarnation::run(core.clone()).boxed());
@@ -205,6 +211,7 @@ impl Node {
         }
         core.host.stop().await;
         core.metadata.stop().await;
+        core.pinned.clear();
         incarnation::save(&core).await;
         let storage = core.storage.clone();
         drop(core);
@@ -223,7 +230,9 @@ impl Ground {
         config.limits.inflight_bytes = config.limits.inflight_bytes.min(share.max(LEAST_IN_FLIGHT));
         let directory = config.data_dir.as_deref().map(Directory::lock).transpose()?.map(Arc::new);
         let identity = match &directory {
-            Some(directory) => Identity::load(directory.path())?,
+            Some(directory) => {
+                directory.check_restored().and_then(|()| Identity::load(directory.path()))?
+            }
             None => None,
         };
         let known = identity.is_some();
@@ -247,7 +256,7 @@ impl Ground {
     }
 
     /// Sets `old_copy` if it fails because peers have seen a later state of the directory.
-    async fn build(mut self, deadline: Instant, old_copy: &mut Option<OldCopy>) -> Result<Node> {
+    async fn build(mut self, deadline: Instant, old_copy: &mut Option<Rebuild>) -> Result<Node> {
         let resumed = self.identity.place.is_some();
         let (place, storage) = match self.identity.place.clone() {
             Some(place) => {
@@ -281,7 +290,7 @@ impl Ground {
         };
         let started = async {
             if let Some(rejection) = incarnation::introduce(&node.core).await {
-                *old_copy = Some(OldCopy::of(&node.core, rejection)?);
+                *old_copy = Some(Rebuild::rejected(&node.core, rejection)?);
                 return Err(rejection.error());
             }
             node.serve(&place, keeper).await?;
@@ -302,6 +311,18 @@ impl Ground {
             return Err(error);
         }
         Ok(node)
+    }
+
+    /// What a rebuild needs to know, if the directory is a member's.
+    fn member(&self) -> Option<Rebuild> {
+        Some(Rebuild {
+            node: self.identity.node,
+            cluster: self.identity.place.as_ref()?.cluster,
+            address: self.address.clone(),
+            peers: self.config.join.clone(),
+            security: self.pool.security().clone(),
+            corruption: None,
+        })
     }
 
     fn seeker(&self) -> Seeker<'_> {
@@ -450,6 +471,9 @@ impl Ground {
             sizes: Mutex::default(),
             policy_confirmed: Mutex::default(),
             poll_rate: Default::default(),
+            pinned: Default::default(),
+            scrubbed: Default::default(),
+            seam: self.seam.clone(),
             expiry: Default::default(),
             leases_expired: Default::default(),
             elections_won: 0.into(),

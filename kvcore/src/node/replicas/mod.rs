@@ -4,7 +4,9 @@
 //!   failures.
 //! - `log_compaction` keeps the logs within their budget.
 //! - `quiescence` suspends heartbeats and timers in idle groups.
+//! - `scrub` reads all stored data slowly, to find corruption.
 
 pub(super) mod log_compaction;
 pub(super) mod quiescence;
 pub(super) mod reconciler;
+pub(super) mod scrub;

@@ -41,6 +41,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         let state = watch.borrow_and_update().clone();
         let mut trouble = None;
+        core.pinned.expire();
         if let Some(failure) = core.storage.failure() {
             troubles.tell(&failure, "disk failure; reopening storage");
             trouble = reopen(&core).await.err();
@@ -126,6 +127,7 @@ impl Troubles {
 async fn reopen(core: &Arc<Core>) -> Result<()> {
     core.host.stop().await;
     core.metadata.stop().await;
+    core.pinned.clear();
     let inner = core.clone();
     let reopened = tokio::task::spawn_blocking(move || {
         let damaged = inner.host.damage();

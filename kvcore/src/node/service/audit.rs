@@ -6,6 +6,8 @@ use std::net::IpAddr;
 
 use super::authorization::classify;
 use crate::node::admin::ring_status::parse;
+use crate::rpc::message::Execute;
+use crate::rpc::message::execute::Operation;
 use crate::rpc::message::manage::Action;
 use crate::rpc::message::request::Body;
 use crate::types::access::AccessChange;
@@ -75,6 +77,10 @@ fn describe(request: &Body) -> String {
             format!("Join {{ node: {}, address: {:?} }}", NodeId(join.node), join.address)
         }
         Body::Upgrade(_) => "FinalizeUpgrade".into(),
+        Body::Backup(_) => "Backup".into(),
+        Body::Execute(Execute { operation: Some(Operation::Restore(restore)), .. }) => {
+            format!("Restore {{ partition: {} }}", restore.partition)
+        }
         _ => "unknown".into(),
     }
 }

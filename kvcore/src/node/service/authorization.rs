@@ -12,7 +12,7 @@ use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::request::Body;
-use crate::rpc::message::{Commit, Coordinate, Execute};
+use crate::rpc::message::{Commit, Coordinate, Execute, backup, restore};
 use crate::types::access::{Permission, Principal, ROOT_USER};
 use crate::types::transaction::Access;
 use crate::types::{Error, Kind, Result};
@@ -46,6 +46,22 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
         Body::Execute(Execute { operation: Some(Operation::Participate(_)), .. }) => {
             (Class::Node, "transaction")
         }
+        Body::Execute(Execute { operation: Some(Operation::Restore(request)), .. }) => {
+            match request.step {
+                // One audit record for each partition, and not for each block.
+                Some(restore::Step::Begin(_)) => (Class::AdminChange, "restore"),
+                _ => (Class::AdminRead, "restore"),
+            }
+        }
+        Body::Backup(request) => match request.step {
+            Some(backup::Step::Begin(_)) => (Class::AdminChange, "backup"),
+            Some(backup::Step::Read(_) | backup::Step::Keep(_)) | None => {
+                (Class::AdminRead, "backup")
+            }
+            Some(backup::Step::Pin(_) | backup::Step::Confirm(_) | backup::Step::Resolve(_)) => {
+                (Class::Node, "backup")
+            }
+        },
         Body::Execute(Execute {
             operation: Some(Operation::Coordinate(Coordinate { step: Some(step) })),
             ..
@@ -77,7 +93,10 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
                 Some(Operation::Increment(_)) => "increment",
                 Some(Operation::Commit(_) | Operation::CommitExpiring(_)) => "commit",
                 Some(Operation::Reserve(_)) => "reserve",
-                Some(Operation::Participate(_) | Operation::Coordinate(_)) | None => "unknown",
+                Some(
+                    Operation::Participate(_) | Operation::Coordinate(_) | Operation::Restore(_),
+                )
+                | None => "unknown",
             },
         ),
         Body::Route(_) => (Class::User, "routes"),
@@ -181,6 +200,8 @@ fn check(rights: &Rights<'_>, request: &Body) -> Result<()> {
         },
         Some(Operation::Reserve(reserve)) => reserve.commit.iter().try_for_each(transaction),
         Some(Operation::Participate(_)) => Err(node_only()),
+        // Its class requires the admin role.
+        Some(Operation::Restore(_)) => Ok(()),
         Some(Operation::Coordinate(Coordinate { step: None })) | None => {
             Err(Error::new(Kind::Unsupported, "this node does not know the operation; upgrade it"))
         }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::audit::{self, AdminAction};
 use super::authorization::{Class, authorize, classify, node_only, user_name};
 use super::join::{admit, members};
-use super::kv;
+use super::{backup, kv};
 use crate::metadata::Change;
 use crate::node::admin;
 use crate::node::admin::{access, checks, upgrade};
@@ -174,6 +174,9 @@ impl Handlers {
                     }
                     executed.map(reply::Body::Executed)
                 })
+            }
+            request::Body::Backup(asked) => {
+                Box::pin(async move { backup::serve(&core, asked, timeout).await.map(Into::into) })
             }
             request::Body::Route(_) => now(reply::Body::Routes(routes(&core)?)),
             request::Body::Describe(asked) => Box::pin(async move {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::coordination;
 use super::transactions::requests::{require_level, transact};
+use super::{backup, coordination};
 use crate::node::context::Core;
 use crate::partition::{Moment, Replica, Span, Value};
 use crate::placement::Assignment;
@@ -49,6 +49,7 @@ pub(crate) fn weight(execute: &message::Execute) -> usize {
         ) => convert::part_of(commit).map_or(0, |part| part.weight()),
         Some(execute::Operation::Participate(step)) => step.mutation.len(),
         Some(execute::Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),
+        Some(execute::Operation::Restore(restore)) => convert::sent_bytes(restore),
         _ => 0,
     }
 }
@@ -144,6 +145,9 @@ fn partition_of(
         Some(execute::Operation::Participate(step)) => {
             named(partitions, step.partition, std::iter::empty())
         }
+        Some(execute::Operation::Restore(step)) => {
+            named(partitions, step.partition, std::iter::empty())
+        }
         None => Err(Error::new(
             Kind::Unsupported,
             "this version does not support the operation; upgrade the node",
@@ -202,11 +206,8 @@ pub(crate) async fn run(
         }
     }
     if execute.hops >= HOPS {
-        return Err(Error::new(
-            Kind::Unavailable,
-            "this node does not know the partition's leader",
-        )
-        .with("partition", partition));
+        return Err(Error::no_leader("this node does not know the partition's leader")
+            .with("partition", partition));
     }
     let target = forward_to(core, partition, replica.as_deref(), anywhere);
     let target = target.map_err(|error| match core.host.damage().of(partition) {
@@ -268,9 +269,8 @@ fn forward_to(
     }
     // Who was the leader may be the very one that is gone.
     let leader = leader.filter(|leader| !anywhere || reachable.contains(leader));
-    choose(core.node, leader, state.table.assignment(partition), &reachable).ok_or_else(|| {
-        Error::new(Kind::Unavailable, "the partition has no leader").with("partition", partition)
-    })
+    choose(core.node, leader, state.table.assignment(partition), &reachable)
+        .ok_or_else(|| Error::no_leader("the partition has no leader").with("partition", partition))
 }
 
 /// The leader if the replica here knows it, else whoever else holds the partition, the node that should
@@ -298,6 +298,10 @@ async fn write(
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
+    if let Some(execute::Operation::Restore(step)) = execute.operation {
+        return Box::pin(backup::restore::serve(core, replica, step, room)).await;
+    }
+    replica.check_restored()?;
     // A delete makes room.
     let removes = match &execute.operation {
         Some(
@@ -345,6 +349,7 @@ async fn read(
 ) -> Result<message::Executed> {
     let found = find(core, replica, execute, freshness.consistency, room).await;
     let result = found.map_err(|error| damaged(core, replica, error))?;
+    replica.check_restored()?;
     Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result: Some(result) })
 }
 

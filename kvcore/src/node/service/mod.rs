@@ -3,11 +3,13 @@
 //! - `dispatch` receives requests from links and from the in-process client.
 //! - `kv` executes or forwards key-value requests.
 //! - `transactions` runs two-phase commit.
+//! - `backup` serves backups and restores.
 //! - `gateway` serves the public gRPC API.
 //! - `response_quota` accounts for the memory of its responses.
 
 mod audit;
 mod authorization;
+mod backup;
 pub(super) mod coordination;
 pub(super) mod dispatch;
 pub(super) mod gateway;

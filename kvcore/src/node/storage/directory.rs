@@ -18,7 +18,9 @@ pub(crate) const LOG: &str = "log";
 pub(crate) const STATE: &str = "state";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const PEERS: &str = "distkv-peers.json";
-const LOCK: &str = "LOCK";
+pub(crate) const LOCK: &str = "LOCK";
+/// An empty file: a restore into the directory has not finished.
+pub(crate) const RESTORING: &str = "distkv-restoring";
 /// An empty file: the node last ran with TLS required.
 const TLS_REQUIRED: &str = "distkv-tls-required";
 
@@ -80,6 +82,16 @@ impl Directory {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// # Errors
+    /// `InvalidArgument` if a restore into the directory was interrupted.
+    pub(crate) fn check_restored(&self) -> Result<()> {
+        if !self.path.join(RESTORING).exists() {
+            return Ok(());
+        }
+        let message = "a restore into the data directory was interrupted; run it again, or delete the directory";
+        Err(Error::new(Kind::InvalidArgument, message).with("data_dir", self.path.display()))
     }
 
     /// Keeps a forgotten option from opening a secured store to everyone.
@@ -192,8 +204,8 @@ pub(crate) fn check_collisions(dir: &Path) -> Result<()> {
     let exists = |name: &str| dir.join(name).symlink_metadata().is_ok();
     let locked = fs::metadata(dir.join(LOCK)).is_ok_and(|lock| lock.is_file() && lock.len() == 0);
     // An interrupted first start leaves the lock file and the state, but no identity.
-    let ours =
-        (locked && (exists(STATE) || exists(identity::NAME))) || Identity::load(dir)?.is_some();
+    let ours = (locked && [STATE, identity::NAME, RESTORING].into_iter().any(exists))
+        || Identity::load(dir)?.is_some();
     let collision = if ours {
         let fits = |name: &str| match name {
             RESERVE => is_reserve(&dir.join(name)),
@@ -219,7 +231,7 @@ pub(crate) fn check_collisions(dir: &Path) -> Result<()> {
 }
 
 /// Whether this is an empty directory or the mount point of a new file system.
-fn is_empty_dir(path: &Path) -> bool {
+pub(crate) fn is_empty_dir(path: &Path) -> bool {
     fs::read_dir(path).is_ok_and(|mut entries| {
         entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
     })

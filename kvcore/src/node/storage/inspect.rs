@@ -105,7 +105,8 @@ pub struct StoredReplica {
 /// `Unsupported` if a newer version wrote it, or `Internal`. Corruption is reported in the
 /// findings, not as an error.
 pub fn inspect(dir: &Path, thorough: bool) -> Result<Inspection> {
-    let _held = Directory::hold(dir)?;
+    let held = Directory::hold(dir)?;
+    held.iter().try_for_each(Directory::check_restored)?;
     let mut inspection = Inspection { directory: dir.to_owned(), ..Inspection::default() };
     let metadata = inspection.identity(dir)?;
     let log = inspection.log(&dir.join(LOG), thorough)?;

@@ -118,7 +118,7 @@ fn index_key(group: GroupId, (revision, expires): (Revision, Expires)) -> Vec<u8
 }
 
 impl Partition {
-    /// Applies a command of feature level 4.
+    /// Applies a command that needs elapsed time.
     pub(in crate::partition) fn coordinate(
         &mut self,
         command: &Coordination<&[u8]>,
@@ -154,10 +154,11 @@ impl Partition {
                 self.journal.subscribe(filter, journal_bytes, batch)
             }
             Coordination::Unsubscribe(ref filters) => self.journal.unsubscribe(filters, batch),
+            Coordination::Restore(backup, ref step) => self.restore(backup, step, batch),
         }
     }
 
-    fn set_ttl(
+    pub(in crate::partition) fn set_ttl(
         &mut self,
         key: &[u8],
         revision: Revision,

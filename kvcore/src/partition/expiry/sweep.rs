@@ -114,6 +114,11 @@ impl Replica {
         self.sweeper.leases.len()
     }
 
+    /// The partition's elapsed time.
+    pub(in crate::partition) fn elapsed_time(&self) -> u64 {
+        self.sweeper.stamper.now()
+    }
+
     /// The time until a deadline.
     pub fn time_until(&self, deadline: u64) -> Duration {
         Duration::from_micros(deadline.saturating_sub(self.sweeper.stamper.now()))

@@ -4,7 +4,7 @@
 //! - `state_machine`: applies committed entries atomically with their position (`applied`).
 //! - `generation`: lets reads detect a concurrent snapshot install.
 //! - `fault`: records corruption and read failures.
-//! - `verify`: offline checks.
+//! - `verify`: offline checks. `offline`: creates and replays replicas without running them.
 //!
 //! May import `snapshot`, but not `replication` or `group`.
 
@@ -13,5 +13,6 @@ pub(super) mod fault;
 pub(super) mod generation;
 pub mod log_store;
 pub(super) mod memory_log;
+pub(crate) mod offline;
 pub mod state_machine;
 pub mod verify;

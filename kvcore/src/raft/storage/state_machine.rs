@@ -342,7 +342,7 @@ fn import(
     engine.import_after(&snapshot::travelling(tag.group), staged.runs(), &last, sound)
 }
 
-fn owner_record(replica: ReplicaId) -> Bytes {
+pub(super) fn owner_record(replica: ReplicaId) -> Bytes {
     let id = replica.0 ^ u64::from(planted(Bug::WrongIdentity));
     Bytes::copy_from_slice(&id.to_le_bytes())
 }

@@ -79,6 +79,7 @@ impl TryFrom<message::Execute> for Command {
             }
             execute::Operation::Reserve(_)
             | execute::Operation::Participate(_)
+            | execute::Operation::Restore(_)
             | execute::Operation::Get(_)
             | execute::Operation::GetMany(_)
             | execute::Operation::Scan(_) => {

@@ -68,6 +68,7 @@ bodies! {
     ChangeAccess -> AccessChanged,
     ListAccess -> AccessListed,
     SyncAccess -> AccessSynced,
+    Backup -> BackupReply,
 }
 
 /// The size of a message in a gRPC stream, with its prefix of five bytes.

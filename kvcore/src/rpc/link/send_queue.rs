@@ -50,6 +50,7 @@ impl Lane {
             | reply::Body::Pong(_)
             | reply::Body::Quiesced(_) => Lane::Urgent,
             reply::Body::Executed(_) => Lane::Clients,
+            reply::Body::BackupReply(reply) if !reply.block.is_empty() => Lane::Clients,
             _ => Lane::Nodes,
         }
     }

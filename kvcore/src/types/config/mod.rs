@@ -16,7 +16,7 @@ mod tuning;
 pub use cluster::{ClusterConfig, Founding};
 pub(crate) use node::listen_address;
 pub use node::{NodeConfig, check_address, weight_milli};
-pub use options::NodeOptions;
+pub use options::{NodeOptions, ScrubConfig};
 pub use security::{Credentials, TlsConfig};
 pub use storage::StorageConfig;
 pub use timers::Timers;

@@ -1,6 +1,7 @@
 //! All options of a node. New ones go here: a new field in `NodeConfig` would break programs that list all its fields.
 
 use std::ops::{Deref, DerefMut};
+use std::time::Duration;
 
 use super::cluster::out_of_range;
 use super::node::{NodeConfig, listen_address};
@@ -30,6 +31,27 @@ pub struct NodeOptions {
     pub http_listen: Option<String>,
     /// Do not count or time requests. Default: false.
     pub disable_request_metrics: bool,
+    /// If the data directory is corrupt, set its files aside and rejoin through `join` under a new id. Default: false.
+    pub rebuild: bool,
+    /// The background check of the stored data.
+    pub scrub: ScrubConfig,
+}
+
+/// The background check of a node's stored data. Start from `default()`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ScrubConfig {
+    /// Bytes read per second; 0 disables the check. Default: 4 MiB.
+    pub rate: u64,
+    /// The pause between two passes, 0.1 s to a year. The first starts after this or 10 minutes, whichever is shorter.
+    /// Default: a day.
+    pub interval: Duration,
+}
+
+impl Default for ScrubConfig {
+    fn default() -> ScrubConfig {
+        ScrubConfig { rate: 4 * 1024 * 1024, interval: Duration::from_secs(24 * 3600) }
+    }
 }
 
 impl NodeOptions {
@@ -45,6 +67,15 @@ impl NodeOptions {
             .transpose()?;
         if let Some(level) = self.feature_level.filter(|level| *level > level::SUPPORTED) {
             return Err(out_of_range("feature_level", level, format!("0 to {}", level::SUPPORTED)));
+        }
+        let interval = self.scrub.interval;
+        if !(Duration::from_millis(100)..=Duration::from_secs(365 * 24 * 3600)).contains(&interval)
+        {
+            return Err(out_of_range(
+                "scrub_interval",
+                interval.as_secs_f64(),
+                "0.1 s to a year".into(),
+            ));
         }
         let most = self.join.len() + 1;
         if let Some(nodes) =

@@ -1,0 +1,90 @@
+//! The records of a backup, and their compression in blocks.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::FRAME_BYTES;
+use super::header::Totals;
+use crate::types::{Error, Kind, Result, Revision, limits};
+
+/// The usual size of a block before compression. A larger value has a block of its own.
+pub const BLOCK_BYTES: usize = 2 * 1024 * 1024;
+
+/// One key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Record<'a> {
+    /// The key.
+    pub key: &'a [u8],
+    /// Its value.
+    pub value: &'a [u8],
+    /// Its revision.
+    pub revision: Revision,
+    /// Its remaining TTL in milliseconds; 0 if it has none.
+    pub ttl_ms: u64,
+}
+
+impl<'a> Record<'a> {
+    /// Appends the encoded record.
+    ///
+    /// # Errors
+    /// `Internal`.
+    pub fn encode(&self, to: &mut Vec<u8>) -> Result<()> {
+        let numbers = (self.revision, self.ttl_ms, self.key.len(), self.value.len());
+        *to = postcard::to_extend(&numbers, std::mem::take(to))
+            .map_err(|error| Error::internal("a record cannot be encoded").because(error))?;
+        to.extend_from_slice(self.key);
+        to.extend_from_slice(self.value);
+        Ok(())
+    }
+
+    /// Decodes a sequence of records.
+    ///
+    /// # Errors
+    /// `Corruption`, also for a record that exceeds the limits.
+    pub fn decode_all(mut encoded: &'a [u8]) -> Result<Vec<Record<'a>>> {
+        let mut records = Vec::new();
+        while !encoded.is_empty() {
+            let (record, rest) = Record::take(encoded)
+                .ok_or_else(|| Error::new(Kind::Corruption, "a record of the backup is invalid"))?;
+            records.push(record);
+            encoded = rest;
+        }
+        Ok(records)
+    }
+
+    fn take(encoded: &'a [u8]) -> Option<(Record<'a>, &'a [u8])> {
+        let ((revision, ttl_ms, key, value), rest) = postcard::take_from_bytes(encoded).ok()?;
+        let (key, rest) = rest.split_at_checked(key)?;
+        let (value, rest) = rest.split_at_checked(value)?;
+        let valid = (1..=limits::KEY_BYTES).contains(&key.len())
+            && value.len() <= limits::VALUE_BYTES
+            && revision != 0
+            && Duration::from_millis(ttl_ms) <= limits::LONGEST_TTL;
+        valid.then_some((Record { key, value, revision, ttl_ms }, rest))
+    }
+}
+
+/// Compressed records.
+#[derive(Clone, Debug, Default)]
+pub struct Block {
+    /// The payload of a frame.
+    pub compressed: Bytes,
+    /// What it holds.
+    pub totals: Totals,
+}
+
+impl Block {
+    /// Compresses encoded records.
+    pub fn compress(records: &[u8], totals: Totals) -> Block {
+        Block { compressed: lz4_flex::block::compress_prepend_size(records).into(), totals }
+    }
+}
+
+/// The encoded records in the payload of a frame.
+pub(super) fn decompress(payload: &[u8]) -> Result<Vec<u8>> {
+    let corrupt = || Error::new(Kind::Corruption, "a block does not decompress");
+    let (size, compressed) = lz4_flex::block::uncompressed_size(payload).map_err(|_| corrupt())?;
+    let records = (size <= FRAME_BYTES).then(|| lz4_flex::block::decompress(compressed, size));
+    records.and_then(Result::ok).filter(|records| records.len() == size).ok_or_else(corrupt)
+}

@@ -1,0 +1,131 @@
+//! What a backup says about itself: its header, its totals, and the public summary of both.
+
+use serde::{Deserialize, Serialize};
+
+use super::VERSION;
+use crate::types::access::AccessChange;
+use crate::types::config::ClusterConfig;
+use crate::types::{ClusterId, Error, Kind, Result, Revision};
+
+/// How far a restore raises the revision counters, to pass those that were issued after the backup.
+const REVISION_GAP: Revision = 1 << 40;
+/// Leaves room for a restored cluster to count on within a signed 64-bit integer.
+const LARGEST_REVISION: Revision = 1 << 62;
+
+/// The first frame.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Header {
+    /// The source cluster's id, in hexadecimal.
+    pub cluster: String,
+    /// When it was taken, in Unix milliseconds.
+    pub created_ms: u64,
+    /// The source cluster's settings.
+    pub settings: ClusterConfig,
+    /// The highest revision counter of any partition.
+    pub revision: Revision,
+    /// Whether it was salvaged from stopped nodes.
+    pub salvaged: bool,
+    /// The changes that create the users, roles and tokens.
+    pub access: Vec<AccessChange>,
+}
+
+impl Header {
+    pub(super) fn validate(&self) -> Result<()> {
+        self.cluster.parse::<ClusterId>()?;
+        self.settings.validate()?;
+        match self.revision <= LARGEST_REVISION {
+            true => Ok(()),
+            false => Err(Error::new(Kind::Corruption, "the revision is out of range")),
+        }
+    }
+
+    /// The revision counter of every partition after a restore. The wall clock in microseconds makes it higher each time
+    /// the same backup is restored.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a floor that is too high.
+    pub fn restored_revision(&self, floor: Revision, now_ms: u64) -> Result<Revision> {
+        if floor > LARGEST_REVISION {
+            return Err(Error::new(Kind::InvalidArgument, "revision_floor is too high")
+                .with("limit", LARGEST_REVISION));
+        }
+        let by_clock = now_ms.saturating_mul(1000).min(LARGEST_REVISION / 2);
+        Ok((self.revision + REVISION_GAP).max(by_clock).max(floor))
+    }
+
+    /// Checks that a cluster with this many partitions can hold the backup. Merged partitions would repeat revisions.
+    ///
+    /// # Errors
+    /// `InvalidArgument`.
+    pub fn check_partitions(&self, partitions: u16) -> Result<()> {
+        if partitions >= self.settings.partitions {
+            return Ok(());
+        }
+        let message =
+            "the new cluster needs at least as many partitions as the backup; create it with more";
+        Err(Error::new(Kind::InvalidArgument, message)
+            .with("partitions", partitions)
+            .with("backup", self.settings.partitions))
+    }
+}
+
+/// Counts of a block, or in the last frame those of the whole backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Totals {
+    /// Keys.
+    pub keys: u64,
+    /// Bytes of keys and values.
+    pub bytes: u64,
+    /// Leased keys, locks and elections, which a backup leaves out.
+    pub omitted: u64,
+}
+
+/// A summary of a complete backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct BackupInfo {
+    /// The version of the file format.
+    pub format: u16,
+    /// The id of the cluster that it was taken from.
+    pub cluster: String,
+    /// When it was taken, in Unix milliseconds.
+    pub created_ms: u64,
+    /// The partition count of that cluster.
+    pub partitions: u16,
+    /// Its replication factor.
+    pub replication_factor: u8,
+    /// No revision or fencing token that it had issued is higher.
+    pub revision: Revision,
+    /// Whether the backup was salvaged from stopped nodes, and so may be incomplete.
+    pub salvaged: bool,
+    /// The number of keys.
+    pub keys: u64,
+    /// Bytes of keys and values, uncompressed.
+    pub bytes: u64,
+    /// The number of leased keys, locks and elections that were left out.
+    pub omitted: u64,
+    /// The number of users, without `root`.
+    pub users: u64,
+    /// The size of the backup.
+    pub file_bytes: u64,
+}
+
+impl BackupInfo {
+    pub(super) fn new(header: &Header, totals: Totals, file_bytes: u64) -> BackupInfo {
+        let users = header.access.iter().filter(|it| matches!(it, AccessChange::AddUser { .. }));
+        BackupInfo {
+            format: VERSION,
+            cluster: header.cluster.clone(),
+            created_ms: header.created_ms,
+            partitions: header.settings.partitions,
+            replication_factor: header.settings.replication_factor,
+            revision: header.revision,
+            salvaged: header.salvaged,
+            keys: totals.keys,
+            bytes: totals.bytes,
+            omitted: totals.omitted,
+            users: users.count() as u64,
+            file_bytes,
+        }
+    }
+}

@@ -1,0 +1,133 @@
+use std::fs;
+use std::io::Cursor;
+use std::path::Path;
+
+use super::*;
+use crate::types::config::ClusterConfig;
+use crate::types::{Kind, Result};
+
+fn header() -> Header {
+    Header {
+        cluster: format!("{:032x}", 7),
+        created_ms: 1_700_000_000_000,
+        settings: ClusterConfig::default(),
+        revision: 9,
+        salvaged: false,
+        access: Vec::new(),
+    }
+}
+
+fn block(key: &[u8]) -> Block {
+    let mut encoded = Vec::new();
+    Record { key, value: b"value", revision: 9, ttl_ms: 300 }.encode(&mut encoded).unwrap();
+    Block::compress(&encoded, Totals { keys: 1, bytes: key.len() as u64 + 5, omitted: 1 })
+}
+
+fn begin(path: &Path, keys: &[&str]) -> Writer {
+    let mut writer = Writer::open(Destination::File(path.into())).unwrap();
+    writer.begin(header()).unwrap();
+    keys.iter().for_each(|key| writer.block(&block(key.as_bytes())).unwrap());
+    writer
+}
+
+fn sample() -> Vec<u8> {
+    let dir = tempfile::tempdir().unwrap();
+    begin(&dir.path().join("backup"), &["a", "b"]).finish().unwrap();
+    fs::read(dir.path().join("backup")).unwrap()
+}
+
+fn keys(bytes: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let mut keys = Vec::new();
+    Reader::open(Source::Stream(Box::new(Cursor::new(bytes.to_vec()))))?.read_all(
+        &mut |records, _| {
+            for record in records {
+                assert_eq!((record.value, record.revision, record.ttl_ms), (&b"value"[..], 9, 300));
+                keys.push(record.key.to_vec());
+            }
+            Ok(())
+        },
+    )?;
+    Ok(keys)
+}
+
+#[test]
+fn a_restarted_backup_reads_back_with_the_same_summary() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("backup");
+    let mut writer = begin(&path, &["discarded", "too"]);
+    writer.begin(header()).unwrap();
+    writer.block(&block(b"a")).unwrap();
+    let written = writer.finish().unwrap();
+    assert_eq!((written.keys, written.bytes, written.omitted), (1, 6, 1));
+    assert_eq!(keys(&fs::read(&path).unwrap()).unwrap(), [b"a"]);
+    let reader = Reader::open(Source::File(path)).unwrap();
+    assert_eq!(reader.read_all(&mut |_, _| Ok(())).unwrap().0, written);
+}
+
+#[test]
+fn every_truncation_and_every_flipped_bit_is_detected() {
+    let whole = sample();
+    assert_eq!(keys(&whole).unwrap(), [b"a", b"b"]);
+    for length in 0..whole.len() {
+        let error = keys(&whole[..length]).unwrap_err();
+        assert!(error.message().contains("truncated"), "{length}: {error}");
+    }
+    for bit in 0..whole.len() * 8 {
+        let mut changed = whole.clone();
+        changed[bit / 8] ^= 1 << (bit % 8);
+        let expected = match bit / 8 {
+            0..14 => Kind::InvalidArgument,
+            14..16 => Kind::Unsupported,
+            _ => Kind::Corruption,
+        };
+        assert_eq!(keys(&changed).unwrap_err().kind(), expected, "bit {bit}");
+    }
+    assert!(keys(&whole.repeat(2)).unwrap_err().message().contains("after its end"));
+}
+
+#[test]
+fn swapped_blocks_are_detected() {
+    let mut bytes = sample();
+    let frame =
+        |at: usize| 9 + u32::from_le_bytes(bytes[at + 1..at + 5].try_into().unwrap()) as usize;
+    let first = 16 + frame(16);
+    let length = frame(first);
+    bytes[first..first + 2 * length].rotate_left(length);
+    assert!(keys(&bytes).unwrap_err().message().contains("checksum"));
+}
+
+#[test]
+fn an_unfinished_backup_leaves_the_earlier_one_and_excludes_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("backup");
+    begin(&path, &["old"]).finish().unwrap();
+    let unfinished = begin(&path, &["new"]);
+    let error = Writer::open(Destination::File(path.clone())).err().unwrap();
+    assert!(error.message().contains("another backup"), "{error}");
+    drop(unfinished);
+    assert_eq!(keys(&fs::read(&path).unwrap()).unwrap(), [b"old"]);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn other_files_are_never_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    for name in ["notes", "other.part"] {
+        fs::write(dir.path().join(name), "mine").unwrap();
+    }
+    for name in ["notes", "other", "", "missing/backup"] {
+        let error = Writer::open(Destination::File(dir.path().join(name))).err().unwrap();
+        assert_eq!(error.kind(), Kind::InvalidArgument, "{name}");
+    }
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    assert_eq!(fs::read(dir.path().join("other.part")).unwrap(), b"mine");
+}
+
+#[test]
+fn restored_revisions_pass_the_backup_earlier_restores_and_the_floor() {
+    let at = |floor, now_ms| header().restored_revision(floor, now_ms);
+    assert_eq!(at(0, 0).unwrap(), 9 + (1 << 40));
+    assert_eq!(at(0, 1_800_000_001_000).unwrap() - at(0, 1_800_000_000_000).unwrap(), 1_000_000);
+    assert_eq!(at(1 << 60, 1_800_000_000_000).unwrap(), 1 << 60);
+    assert_eq!(at(u64::MAX, 0).unwrap_err().kind(), Kind::InvalidArgument);
+}

@@ -1,0 +1,57 @@
+//! The options of backups and restores, and their progress reports.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::types::Revision;
+
+/// How far a backup, a verification or a restore is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Progress {
+    /// Keys so far.
+    pub keys: u64,
+    /// Their bytes, with the values and uncompressed.
+    pub bytes: u64,
+    /// The work that is done, in the unit of `total`.
+    pub done: u64,
+    /// All the work; 0 if that is unknown.
+    pub total: u64,
+}
+
+/// Receives progress reports, on a thread of the library. The operation waits for it.
+pub type OnProgress = Arc<dyn Fn(Progress) + Send + Sync>;
+
+/// The options of a backup. Start from `default()`.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct BackupOptions {
+    /// The rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB.
+    pub rate: u64,
+    /// The timeout of each request. Default: the client's.
+    pub timeout: Option<Duration>,
+    /// Called after each block. Default: none.
+    pub progress: Option<OnProgress>,
+}
+
+impl Default for BackupOptions {
+    fn default() -> BackupOptions {
+        BackupOptions { rate: 100 * 1024 * 1024, timeout: None, progress: None }
+    }
+}
+
+/// The options of a restore. Start from `default()`.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// New revisions and fencing tokens are higher than this, besides being higher than those of the backup. Default: 0.
+    pub revision_floor: Revision,
+    /// For a data directory: the partition count, at least the backup's. Default: the backup's.
+    pub partitions: Option<u16>,
+    /// For a data directory: the replication factor. Default: the backup's.
+    pub replication_factor: Option<u8>,
+    /// For a running cluster: the timeout of each request. Default: the client's.
+    pub timeout: Option<Duration>,
+    /// Called after each block. Default: none.
+    pub progress: Option<OnProgress>,
+}

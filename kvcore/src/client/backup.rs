@@ -1,0 +1,218 @@
+//! Takes a backup: asks a node for a cut, then copies the view of each partition, block by block.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use super::operations::{Client, Way};
+use super::retry;
+use crate::backup::{
+    BackupInfo, BackupOptions, Block, Destination, Header, OnProgress, Totals, Writer,
+};
+use crate::rpc::message::{self, BackupReply, backup::Step};
+use crate::types::{Error, Kind, NodeId, Result};
+
+/// How long successive attempts at a cut may pause writes, in milliseconds. The last one repeats.
+const PAUSES: [u32; 7] = [150, 150, 150, 300, 600, 1200, 2000];
+/// How often a backup to a file starts over because a node has lost its views.
+const RESTARTS: usize = 3;
+/// How often the views are renewed, and the timeout of that.
+const RENEWAL: Duration = Duration::from_secs(5);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the thread that writes is told.
+enum Output {
+    Begin(Box<Header>),
+    /// With the number of complete partitions.
+    Block(Block, u64),
+    Finish,
+}
+
+impl Client {
+    /// Writes a backup of the whole cluster. The timeout applies to each request.
+    ///
+    /// # Errors
+    /// As [`Writer::open`]; `Unavailable` if a partition is, or a view is lost; `PermissionDenied`, `StorageFull`.
+    pub async fn backup(
+        &self,
+        destination: Destination,
+        options: BackupOptions,
+        timeout: Duration,
+    ) -> Result<BackupInfo> {
+        let restarts = if matches!(destination, Destination::File(_)) { RESTARTS } else { 0 };
+        let ((output, queue), (opened, is_open)) = (mpsc::channel(1), oneshot::channel());
+        let writing = tokio::task::spawn_blocking(move || {
+            write(destination, opened, queue, options.progress)
+        });
+        let copied = match is_open.await {
+            Ok(()) => self.copy_with_restarts(&output, restarts, options.rate, timeout).await,
+            Err(_) => Ok(()),
+        };
+        // The thread then removes an incomplete file.
+        drop(output);
+        match writing.await.map_err(|error| {
+            Error::internal("writing the backup was interrupted").because(error)
+        })?? {
+            Some(info) => Ok(info),
+            None => Err(copied.err().unwrap_or_else(|| Error::internal("the backup has no end"))),
+        }
+    }
+
+    async fn copy_with_restarts(
+        &self,
+        output: &mpsc::Sender<Output>,
+        mut restarts: usize,
+        rate: u64,
+        timeout: Duration,
+    ) -> Result<()> {
+        loop {
+            let cut = self.cut(timeout.min(retry::LONGEST)).await?;
+            let copied = tokio::select! {
+                copied = self.copy(&cut, output, rate, timeout).boxed() => copied,
+                never = self.renew(&cut).boxed() => match never {},
+            };
+            self.keep(&cut, false).await;
+            match copied {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        Kind::NotFound | Kind::Unavailable | Kind::Timeout
+                    ) =>
+                {
+                    let Some(left) = restarts.checked_sub(1) else {
+                        let message = "a node that held a part of the backup has stopped or is unreachable; run the backup again";
+                        return Err(Error::new(Kind::Unavailable, message).because(error));
+                    };
+                    tracing::warn!(%error, "a node has lost its part of the backup; starting over");
+                    restarts = left;
+                }
+                copied => return copied,
+            }
+        }
+    }
+
+    async fn cut(&self, timeout: Duration) -> Result<BackupReply> {
+        let (deadline, mut pauses, mut pause_ms) =
+            (Instant::now() + timeout, PAUSES.into_iter(), 0);
+        loop {
+            pause_ms = pauses.next().unwrap_or(pause_ms);
+            let begin = message::Backup { step: Some(Step::Begin(pause_ms)), ..Default::default() };
+            let left = deadline.saturating_duration_since(Instant::now());
+            let error = match self.ask_upgraded(begin.into(), left).await {
+                Err(error) if error.kind() == Kind::Conflict => error,
+                reply => return reply?.try_into(),
+            };
+            // Writes get at least as much time as they were paused for.
+            let wait = Duration::from_millis(
+                u64::from(pause_ms) + self.seam.entropy.next_u64() % u64::from(pause_ms),
+            );
+            if Instant::now() + 2 * wait >= deadline {
+                let message = "timed out getting a view of all partitions at one instant; retry, or raise the timeout";
+                return Err(Error::new(Kind::Unavailable, message).because(error));
+            }
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    async fn copy(
+        &self,
+        cut: &BackupReply,
+        output: &mpsc::Sender<Output>,
+        rate: u64,
+        timeout: Duration,
+    ) -> Result<()> {
+        let send = async |what| {
+            output.send(what).await.map_err(|_| Error::internal("the backup cannot be written"))
+        };
+        let header = serde_json::from_slice(&cut.header).map_err(|error| {
+            Error::internal("the backup's header does not parse").because(error)
+        })?;
+        send(Output::Begin(Box::new(header))).await?;
+        let mut not_before = Instant::now();
+        for (partition, node) in (0..).zip(&cut.holders) {
+            let mut next = Some(Bytes::new());
+            while let Some(start) = next {
+                let begun = Instant::now();
+                if not_before > begun {
+                    tokio::time::sleep_until(not_before).await;
+                }
+                let read = Step::Read(message::ReadBlock { partition, start });
+                let reply = self.at_holder(cut, *node, read, timeout).await?;
+                if rate > 0 {
+                    not_before = not_before.max(begun)
+                        + Duration::from_secs_f64(reply.bytes as f64 / rate as f64);
+                }
+                next = reply.next;
+                let totals =
+                    Totals { keys: reply.keys, bytes: reply.bytes, omitted: reply.omitted };
+                let complete = u64::from(partition) + u64::from(next.is_none());
+                send(Output::Block(Block { compressed: reply.block, totals }, complete)).await?;
+            }
+        }
+        send(Output::Finish).await
+    }
+
+    async fn renew(&self, cut: &BackupReply) -> Infallible {
+        loop {
+            tokio::time::sleep(RENEWAL).await;
+            self.keep(cut, true).await;
+        }
+    }
+
+    /// Renews or releases the views. A failure shows in the next read, and unreleased views expire.
+    async fn keep(&self, cut: &BackupReply, keep: bool) {
+        let (mut nodes, sent) = (BTreeSet::new(), FuturesUnordered::new());
+        for node in cut.holders.iter().filter(|node| nodes.insert(**node)) {
+            sent.push(self.at_holder(cut, *node, Step::Keep(keep), RENEWAL_TIMEOUT));
+        }
+        sent.count().await;
+    }
+
+    fn at_holder(
+        &self,
+        cut: &BackupReply,
+        node: u64,
+        step: Step,
+        timeout: Duration,
+    ) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
+        let request = message::Backup { cut: cut.cut, node, step: Some(step) };
+        let sent = retry::until(timeout, self.seam.entropy.next_u64(), move |left| {
+            let peer = match &self.way {
+                Way::Here(peer) => peer.clone(),
+                Way::Routed(router) => router.towards(NodeId(node)),
+            };
+            peer.call(request.clone().into(), left)
+        });
+        sent.map(|reply| reply?.try_into()).boxed()
+    }
+}
+
+/// Writes what it is told. `None` if the queue is closed before the end. Blocks.
+fn write(
+    destination: Destination,
+    opened: oneshot::Sender<()>,
+    mut queue: mpsc::Receiver<Output>,
+    progress: Option<OnProgress>,
+) -> Result<Option<BackupInfo>> {
+    let mut writer = Writer::open(destination)?;
+    if opened.send(()).is_err() {
+        return Ok(None);
+    }
+    while let Some(output) = queue.blocking_recv() {
+        match output {
+            Output::Begin(header) => writer.begin(*header)?,
+            Output::Block(block, complete) => {
+                writer.block(&block)?;
+                progress.iter().for_each(|report| report(writer.progress(complete)));
+            }
+            Output::Finish => return writer.finish().map(Some),
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,118 @@
+//! Replaces a member whose data directory is an old copy or corrupt: it rejoins under a new id, and keeps the old files.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::bootstrap::Seeker;
+use crate::node::context::Core;
+use crate::node::storage::directory::{Directory, PEERS};
+use crate::node::storage::identity::Identity;
+use crate::raft::blocking;
+use crate::rpc::{self, Pool, Rejection};
+use crate::types::config::NodeOptions;
+use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
+
+/// A member that must start over.
+pub(crate) struct Rebuild {
+    pub(super) node: NodeId,
+    pub(super) cluster: ClusterId,
+    pub(super) address: String,
+    pub(super) peers: Vec<String>,
+    pub(super) security: rpc::Security,
+    /// What is corrupt; `None` for an old copy.
+    pub(super) corruption: Option<Error>,
+}
+
+impl Rebuild {
+    /// For a member that its peers have rejected.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a duplicate; `Corruption` for a copy at another address, which is not meant to replace the member.
+    pub(crate) fn rejected(core: &Core, rejection: Rejection) -> Result<Rebuild> {
+        let state = core.state();
+        if rejection == Rejection::Duplicate {
+            return Err(rejection.error().into_kind(Kind::InvalidArgument).with("node", core.node));
+        }
+        if let Some(member) =
+            state.members.get(&core.node).filter(|member| member.address != core.address)
+        {
+            let remedy =
+                "start it at the member's address to rebuild it, or use an empty directory";
+            return Err(Error::new(Kind::Corruption, format!("{}; {remedy}", rejection.error()))
+                .with("member_address", &member.address));
+        }
+        let others = state.members.keys().filter(|node| **node != core.node);
+        let peers = others.filter_map(|node| core.pool.address(*node)).collect();
+        Ok(Rebuild {
+            node: core.node,
+            cluster: core.cluster,
+            address: core.address.clone(),
+            peers,
+            security: core.pool.security().clone(),
+            corruption: None,
+        })
+    }
+
+    /// For a member whose start has failed.
+    ///
+    /// # Errors
+    /// That failure, unless it is corruption and the options allow a rebuild.
+    pub(crate) fn after(self, error: Error, options: &NodeOptions) -> Result<Rebuild> {
+        match error.kind() {
+            Kind::Corruption if options.rebuild && !self.peers.is_empty() => Ok(Rebuild { corruption: Some(error), ..self }),
+            Kind::Corruption => Err(error.with("remedy", "if the other nodes have a quorum, start this one with rebuild and join (--rebuild --join ADDRESS); otherwise see docs/recovery.md")),
+            _ => Err(error),
+        }
+    }
+
+    /// Joins under a new id in the member's place, then sets the old files aside. The cluster accepts that only if every
+    /// group has a quorum without the member; until then nothing changes. Returns the configuration to start with.
+    pub(crate) async fn replace(
+        self,
+        directory: Arc<Directory>,
+        mut config: NodeOptions,
+        seam: &Seam,
+        deadline: Instant,
+    ) -> Result<NodeOptions> {
+        let cause =
+            self.corruption.as_ref().map_or_else(|| Rejection::RolledBack.error(), Error::again);
+        tracing::warn!(node = %self.node, "{cause}; rejoining under a new id");
+        if self.peers.is_empty() {
+            return Err(cause);
+        }
+        (config.join, config.bootstrap, config.bootstrap_expect) = (self.peers, false, None);
+        let identity = Identity::new(seam);
+        let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
+        let pool = Pool::with_security(client, None, &config.limits, seam.clone(), self.security);
+        let seeker = Seeker {
+            node: identity.node,
+            address: &self.address,
+            config: &config,
+            pool: &pool,
+            seam,
+        };
+        let joined = seeker.find(deadline).await;
+        pool.close().await;
+        joined.map_err(|error| {
+            let message = match self.corruption {
+                Some(_) => format!("the data directory is corrupt ({cause}) and cannot be rebuilt from the other nodes; start them all, or see docs/recovery.md"),
+                None => format!(
+                    "the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
+                     or accept the loss of later writes by stopping all nodes and deleting their {PEERS}"
+                ),
+            };
+            Error::new(error.kind(), message).because(error)
+        })?;
+        blocking(move || {
+            directory.set_aside(self.node)?;
+            identity.save(directory.path())
+        })
+        .await?;
+        tracing::warn!(
+            "the old files are kept as *.old-{}; delete them once the cluster is healthy",
+            self.node
+        );
+        Ok(config)
+    }
+}

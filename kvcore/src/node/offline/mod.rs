@@ -1,0 +1,11 @@
+//! Disaster recovery on data directories that no node is using. Everything here blocks.
+//!
+//! - `restore` creates the data directory of a new cluster's first node from a backup.
+//! - `survivor` reads the replicas of a stopped node, and replays their logs in memory.
+//! - `salvage` chooses among those of several nodes, reports what may be missing, and writes a backup.
+
+pub(super) mod restore;
+#[cfg(feature = "rocksdb")]
+pub(super) mod salvage;
+#[cfg(feature = "rocksdb")]
+mod survivor;

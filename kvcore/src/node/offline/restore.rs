@@ -1,0 +1,174 @@
+//! Creates the data directory of a new cluster's first node from a backup.
+//!
+//! The result is the directory of a founder that has not started yet, except that its groups already have state. A marker
+//! file keeps nodes out until it is complete.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::backup::{BackupInfo, Progress, Reader, RestoreOptions, Source};
+use crate::engine::{Batch, Engine, Family, keys};
+use crate::metadata::{Metadata, Policy, State};
+use crate::node::storage::directory::{Directory, LOCK, LOG, RESTORING, STATE, is_empty_dir};
+use crate::node::storage::identity::{self, Identity, Place};
+use crate::partition::Importer;
+use crate::raft::offline;
+use crate::types::config::{ClusterConfig, StorageConfig};
+use crate::types::os::private_file;
+use crate::types::{ClusterId, Error, GroupId, Kind, PartitionId, Result, Revision, Seam, level};
+use crate::wal::{self, Tag, Wal};
+
+/// What the new cluster starts with, besides keys.
+struct Plan {
+    config: ClusterConfig,
+    revision: Revision,
+    policy: Policy,
+}
+
+/// Restores a backup into a directory without distkv data. An error from `proceed` ends it. On failure it removes what it
+/// has created.
+///
+/// # Errors
+/// `InvalidArgument` for a directory that is in use or has data; as [`Reader::open`] and [`Reader::read_all`]; `StorageFull`.
+pub fn restore(
+    source: Source,
+    dir: &Path,
+    options: &RestoreOptions,
+    seam: &Seam,
+    proceed: &dyn Fn(Progress) -> Result<()>,
+) -> Result<BackupInfo> {
+    let reader = Reader::open(source)?;
+    let plan = Plan::new(&reader, options, seam)?;
+    let (had_dir, had_lock) = (dir.exists(), dir.join(LOCK).exists());
+    let directory = Directory::lock(dir)?;
+    let dir = directory.path();
+    let occupied = |name| dir.join(name).exists() && !is_empty_dir(&dir.join(name));
+    if !dir.join(RESTORING).exists() && [identity::NAME, LOG, STATE].into_iter().any(occupied) {
+        let message =
+            "the data directory already holds a node's data; restore into a new or empty directory";
+        return Err(Error::new(Kind::InvalidArgument, message).with("data_dir", dir.display()));
+    }
+    let restore = || {
+        private_file().open(dir.join(RESTORING))?.sync_all()?;
+        clear(dir)?;
+        let info = plan.write(reader, dir, seam, proceed)?;
+        fs::remove_file(dir.join(RESTORING))?;
+        File::open(dir)?.sync_all()?;
+        Ok(info)
+    };
+    restore().inspect_err(|_| {
+        // The marker stays if anything else does.
+        if clear(dir).is_ok() {
+            drop(fs::remove_file(dir.join(RESTORING)));
+            if !had_lock {
+                drop(fs::remove_file(dir.join(LOCK)));
+            }
+            if !had_dir {
+                drop(fs::remove_dir(dir));
+            }
+        }
+    })
+}
+
+/// Durably removes what a restore writes.
+fn clear(dir: &Path) -> Result<()> {
+    for path in [identity::NAME, "identity.new", LOG, STATE].map(|name| dir.join(name)) {
+        if path.is_dir() && !is_empty_dir(&path) {
+            // With the dot, a linked directory is emptied too. A mount point stays.
+            drop(fs::remove_dir_all(path.join(".")));
+            drop(fs::remove_dir(&path));
+        } else if path.is_file() {
+            fs::remove_file(&path)?;
+        }
+        if path.exists() && !is_empty_dir(&path) {
+            return Err(Error::internal("cannot remove an incomplete restore; delete it")
+                .with("path", path.display()));
+        }
+    }
+    Ok(File::open(dir)?.sync_all()?)
+}
+
+impl Plan {
+    fn new(reader: &Reader, options: &RestoreOptions, seam: &Seam) -> Result<Plan> {
+        let (header, settings) = (reader.header(), &reader.header().settings);
+        let config = ClusterConfig {
+            partitions: options.partitions.unwrap_or(settings.partitions),
+            replication_factor: options.replication_factor.unwrap_or(settings.replication_factor),
+            vnodes: settings.vnodes,
+            durable: true,
+        };
+        config.validate()?;
+        header.check_partitions(config.partitions)?;
+        let mut policy = Policy::default();
+        for change in &header.access {
+            policy = policy.changed(change.clone(), crate::types::access::secret()?)?;
+        }
+        let revision = header.restored_revision(options.revision_floor, seam.clock.wall_ms())?;
+        Ok(Plan { config, revision, policy })
+    }
+
+    fn write(
+        self,
+        reader: Reader,
+        dir: &Path,
+        seam: &Seam,
+        proceed: &dyn Fn(Progress) -> Result<()>,
+    ) -> Result<BackupInfo> {
+        let engine = open_state(&dir.join(STATE))?;
+        let mut importer = Importer::new(engine.clone(), self.config.partitions, self.revision)?;
+        let (info, _) = reader.read_all(&mut |records, progress| {
+            importer.import(records).and_then(|()| proceed(progress))
+        })?;
+
+        let options = wal::Options {
+            segment_bytes: StorageConfig::default().log_segment(),
+            ..Default::default()
+        };
+        let (wal, mut batch) = (Wal::open(&dir.join(LOG), options)?, Batch::new());
+        let node = Identity::new(seam).node;
+        let partitions = (0..self.config.partitions).map(PartitionId);
+        let mut tags = partitions
+            .map(|id| Tag { group: GroupId::Partition(id), replica: State::founding_replica(id) })
+            .chain([Tag { group: GroupId::Metadata, replica: Metadata::FOUNDER }]);
+        let created = wal.establish().and_then(|()| {
+            tags.try_for_each(|tag| offline::create(&wal.log(tag)?, node, &mut batch))
+        });
+        created.and(wal.close())?;
+        batch.put(
+            Family::Meta,
+            keys::state(GroupId::Metadata),
+            State::unfounded(self.policy).encode()?,
+        );
+        importer.write(&batch)?;
+        engine.flush()?;
+
+        let cluster = ClusterId(seam.next_u128().max(1));
+        let place = Place {
+            cluster,
+            metadata: Metadata::FOUNDER,
+            founding: Some(self.config),
+            level: level::SUPPORTED,
+        };
+        Identity { node, place: Some(place) }.save(dir).map(|()| info)
+    }
+}
+
+/// Without the write buffer of a node, because a backup is sorted already.
+#[cfg(feature = "rocksdb")]
+fn open_state(dir: &Path) -> Result<Arc<dyn Engine>> {
+    use crate::engine::{DiskEngine, RocksOptions};
+    // It uses the quarter that is for memtables, and hardly reads.
+    let options = RocksOptions {
+        memory_limit: 256 << 20,
+        max_open_files: 64,
+        compaction_rate: 16 << 30,
+        ..RocksOptions::default()
+    };
+    Ok(Arc::new(DiskEngine::open(dir, options)?))
+}
+
+#[cfg(not(feature = "rocksdb"))]
+fn open_state(dir: &Path) -> Result<Arc<dyn Engine>> {
+    Ok(Arc::new(crate::engine::WholeEngine::open(dir)?))
+}

@@ -1,0 +1,280 @@
+//! Makes a backup from the data directories that survived a lost quorum, and reports what it may lack.
+//!
+//! Each group comes from its most advanced readable replica. The groups may be of different instants.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::survivor::{Survivor, tolerate};
+use crate::backup::{BackupInfo, Destination, Header, Progress, Writer};
+use crate::engine::View;
+use crate::metadata::{self, State};
+use crate::partition::{self, Export, Summary};
+use crate::types::config::ClusterConfig;
+use crate::types::transaction::AttemptId;
+use crate::types::{Error, GroupId, Kind, PartitionId, Result};
+
+/// How much of a group has survived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Survival {
+    /// A quorum of its replicas: no acknowledged write is missing.
+    Complete,
+    /// Fewer: the last acknowledged writes may be missing.
+    MayLackWrites,
+    /// No readable replica.
+    Missing,
+}
+
+/// Where a partition or the metadata comes from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SalvagedGroup {
+    /// `metadata` or `partition N`.
+    pub group: String,
+    /// How much of it has survived.
+    pub survival: Survival,
+    /// The directory with the chosen replica.
+    pub directory: Option<String>,
+    /// That replica's last log index.
+    pub index: u64,
+    /// Its keys, including those that a backup omits.
+    pub keys: u64,
+}
+
+/// A transaction of which the backup may hold only a part.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct DoubtfulTransaction {
+    /// The partition that may lack its writes.
+    pub partition: u16,
+    /// The keys of those writes, with non-ASCII bytes escaped. Empty if they are unknown.
+    pub keys: Vec<String>,
+}
+
+/// What a salvaged backup holds, and what it may lack.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct SalvageReport {
+    /// The cluster's id.
+    pub cluster: String,
+    /// The metadata, which holds users and roles, and then each partition.
+    pub groups: Vec<SalvagedGroup>,
+    /// The transactions that may be applied in part. One that was finished on all survivors cannot be listed.
+    pub transactions: Vec<DoubtfulTransaction>,
+    /// One sentence for each thing that could not be read.
+    pub findings: Vec<String>,
+}
+
+/// The survivors of a cluster, locked and read. Their files are never changed.
+pub struct Salvage {
+    report: SalvageReport,
+    header: Header,
+    exports: Vec<Export>,
+    _survivors: Vec<Survivor>,
+}
+
+impl Salvage {
+    pub(crate) fn open(dirs: &[PathBuf], now_ms: u64) -> Result<Salvage> {
+        let mut report = SalvageReport::default();
+        let survivors = dirs
+            .iter()
+            .map(|dir| Survivor::open(dir, &mut report.findings))
+            .collect::<Result<Vec<_>>>()?;
+        let mut clusters = survivors.iter().filter_map(|it| Some((it.cluster?, &it.path)));
+        let first = clusters.next();
+        if let Some(((ours, one), (_, other))) =
+            first.and_then(|first| Some(first).zip(clusters.find(|it| it.0 != first.0)))
+        {
+            return Err(Error::new(
+                Kind::WrongCluster,
+                "the directories belong to different clusters; name those of one",
+            )
+            .with("cluster", ours)
+            .with("data_dir", one.display())
+            .with("other", other.display()));
+        }
+        let read = |view: Arc<dyn View>| Ok((metadata::stored(view.as_ref())?, 0));
+        let state: State = report.choose(&survivors, GroupId::Metadata, &read)?.unwrap_or_default();
+        let settings =
+            if state.founded() { state.config.clone() } else { report.guess_settings(&survivors) };
+        report.cluster = first.map_or(state.cluster, |first| first.0).to_string();
+
+        let (mut exports, mut summaries) = (Vec::new(), Vec::new());
+        for id in (0..settings.partitions).map(PartitionId) {
+            let read = |view: Arc<dyn View>| {
+                let (keys, export) =
+                    (partition::audit(view.as_ref(), id)?.keys, Export::stopped(id, view)?);
+                Ok(((export.summary()?, export), keys))
+            };
+            if let Some((summary, export)) =
+                report.choose(&survivors, GroupId::Partition(id), &read)?
+            {
+                summaries.push(summary);
+                exports.push(export);
+            }
+        }
+        if exports.is_empty() {
+            let message = "no partition can be read from these directories; add other survivors, or restore a backup";
+            return Err(
+                Error::new(Kind::Corruption, message).with("findings", report.findings.join("; "))
+            );
+        }
+        let commits = partition::commits(&summaries);
+        for (export, summary) in exports.iter().zip(&summaries) {
+            report.add_doubts(export, summary, &summaries, &commits)?;
+        }
+        let commits = Vec::from_iter(commits);
+        let header = Header {
+            cluster: report.cluster.clone(),
+            created_ms: now_ms,
+            settings,
+            revision: summaries.iter().map(|summary| summary.revision).max().unwrap_or(0),
+            salvaged: true,
+            access: state.policy.changes(),
+        };
+        let exports =
+            exports.into_iter().map(|export| export.resolved(&commits)).collect::<Result<_>>()?;
+        Ok(Salvage { report, header, exports, _survivors: survivors })
+    }
+
+    /// What the backup will hold, and what it may lack.
+    pub fn report(&self) -> &SalvageReport {
+        &self.report
+    }
+
+    /// Writes the backup. Blocks.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an unusable destination, `StorageFull`, `Corruption`, `Internal`.
+    pub fn write(
+        &self,
+        destination: Destination,
+        progress: &dyn Fn(Progress),
+    ) -> Result<BackupInfo> {
+        let mut writer = Writer::open(destination)?;
+        writer.begin(self.header.clone())?;
+        for export in &self.exports {
+            let mut start = Some(bytes::Bytes::new());
+            while let Some(key) = start {
+                let (block, next) = export.block(&key)?;
+                writer.block(&block)?;
+                progress(
+                    writer.progress(u64::from(export.partition().0) + u64::from(next.is_none())),
+                );
+                start = next;
+            }
+        }
+        writer.finish()
+    }
+}
+
+/// Reads a replica completely. Returns what is wanted of it, and its number of keys.
+type Check<'a, T> = &'a dyn Fn(Arc<dyn View>) -> Result<(T, u64)>;
+
+impl SalvageReport {
+    /// Finds the most advanced readable replica of a group, and adds the group to the report.
+    fn choose<T>(
+        &mut self,
+        survivors: &[Survivor],
+        group: GroupId,
+        check: Check<'_, T>,
+    ) -> Result<Option<T>> {
+        let mut candidates = Vec::new();
+        for survivor in survivors {
+            for tag in survivor.tags.iter().filter(|tag| tag.group == group) {
+                candidates.extend(
+                    survivor
+                        .replay(*tag, &mut self.findings)?
+                        .map(|it| (it, tag.replica, &survivor.path)),
+                );
+            }
+        }
+        candidates.sort_by_key(|(candidate, ..)| (candidate.position, candidate.intact));
+        let mut entry = SalvagedGroup {
+            group: group.to_string(),
+            survival: Survival::Missing,
+            directory: None,
+            index: 0,
+            keys: 0,
+        };
+        let mut found = None;
+        while let Some((best, _, path)) = candidates.last() {
+            let checked = check(best.view.clone()).map_err(|error| error.with("group", group));
+            if let Some((read, keys)) = tolerate(checked, path, &mut self.findings)? {
+                // A committed entry is on a replica of every quorum, and so on the most advanced of them.
+                let intact = BTreeSet::from_iter(
+                    candidates.iter().filter(|it| it.0.intact).map(|it| it.1.0),
+                );
+                let quorum = |voters: &BTreeSet<u64>| {
+                    voters.intersection(&intact).count() * 2 > voters.len()
+                };
+                let complete = !best.voters.is_empty() && best.voters.iter().all(quorum);
+                entry.survival =
+                    if complete { Survival::Complete } else { Survival::MayLackWrites };
+                (entry.directory, entry.index, entry.keys) =
+                    (Some(path.display().to_string()), best.position.index, keys);
+                found = Some(read);
+                break;
+            }
+            candidates.pop();
+        }
+        self.groups.push(entry);
+        Ok(found)
+    }
+
+    fn guess_settings(&mut self, survivors: &[Survivor]) -> ClusterConfig {
+        let partitions =
+            survivors.iter().flat_map(|it| &it.tags).filter_map(|tag| match tag.group {
+                GroupId::Partition(id) => Some((id.0 + 1).next_power_of_two()),
+                GroupId::Metadata => None,
+            });
+        let partitions = partitions.max().unwrap_or(1);
+        self.findings.push(format!(
+            "the metadata cannot be read, so users and roles are lost, and the partition count is assumed to be {partitions}"
+        ));
+        ClusterConfig { partitions, ..ClusterConfig::default() }
+    }
+
+    /// Adds the unfinished transactions of a partition whose other side may be out of date.
+    fn add_doubts(
+        &mut self,
+        export: &Export,
+        own: &Summary,
+        all: &[Summary],
+        commits: &BTreeSet<AttemptId>,
+    ) -> Result<()> {
+        let complete = |id: PartitionId| {
+            self.groups
+                .get(usize::from(id.0) + 1)
+                .is_some_and(|it| it.survival == Survival::Complete)
+        };
+        let mut doubts = Vec::new();
+        for attempt in &own.prepared {
+            // The home may have lost its decision, or have deleted it after this partition resolved.
+            let aborted = complete(attempt.home) && complete(own.partition);
+            if !commits.contains(attempt) && !aborted {
+                let mut keys = Vec::new();
+                export.staged(*attempt, &mut |write, _| {
+                    keys.push(write.key().escape_ascii().to_string())
+                })?;
+                doubts.push(DoubtfulTransaction { partition: own.partition.0, keys });
+            }
+        }
+        for (attempt, participant) in &own.committed {
+            // The participant has resolved it, or has lost the staged writes.
+            let staged = all
+                .iter()
+                .any(|other| other.partition == *participant && other.prepared.contains(attempt));
+            if !staged && !complete(*participant) {
+                doubts.push(DoubtfulTransaction { partition: participant.0, keys: Vec::new() });
+            }
+        }
+        self.transactions.extend(doubts);
+        Ok(())
+    }
+}

@@ -1,0 +1,152 @@
+//! Reads the replicas in a stopped node's data directory, and replays their logs in memory. It changes no file.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::engine::{Engine, MemoryEngine, RocksEngine, ScratchEngine, View, keys};
+use crate::node::storage::corruption::Damage;
+use crate::node::storage::directory::{Directory, LOG, SNAPSHOTS, STATE};
+use crate::node::storage::identity::Identity;
+use crate::raft::offline;
+use crate::raft::verify::{self, Interrupted};
+use crate::types::{ClusterId, Error, GroupId, Kind, Result};
+use crate::wal::{self, Position, Tag};
+use crate::{metadata, partition};
+
+/// A locked data directory.
+pub(super) struct Survivor {
+    pub(super) path: PathBuf,
+    /// `None` if its identity file is lost.
+    pub(super) cluster: Option<ClusterId>,
+    /// The replicas of which it has a log or a state.
+    pub(super) tags: BTreeSet<Tag>,
+    state: Arc<dyn View>,
+    wal: Option<wal::Inspection>,
+    interrupted: Vec<Interrupted>,
+    damage: Option<Damage>,
+    _lock: Option<Directory>,
+}
+
+/// A replica after its whole log.
+pub(super) struct Candidate {
+    pub(super) position: Position,
+    pub(super) view: Arc<dyn View>,
+    /// The voters as of that position.
+    pub(super) voters: Vec<BTreeSet<u64>>,
+    /// Whether it has every entry that it acknowledged.
+    pub(super) intact: bool,
+}
+
+fn empty() -> Result<Arc<dyn View>> {
+    MemoryEngine::new(0).view()
+}
+
+/// Turns a failure into a finding. What a newer version wrote is not guessed at.
+pub(super) fn tolerate<T>(
+    read: Result<T>,
+    path: &Path,
+    findings: &mut Vec<String>,
+) -> Result<Option<T>> {
+    match read.map_err(|error| error.with("data_dir", path.display())) {
+        Ok(read) => Ok(Some(read)),
+        Err(error) if error.kind() == Kind::Unsupported => Err(error),
+        Err(error) => {
+            findings.push(error.to_string());
+            Ok(None)
+        }
+    }
+}
+
+impl Survivor {
+    /// # Errors
+    /// `InvalidArgument` if the directory is missing, in use or not a data directory; `Unsupported`.
+    pub(super) fn open(path: &Path, findings: &mut Vec<String>) -> Result<Survivor> {
+        let lock = Directory::hold(path)?;
+        lock.iter().try_for_each(Directory::check_restored)?;
+        if !path.join(LOG).exists() && !path.join(STATE).exists() {
+            let message =
+                "the directory holds no distkv data; name the data directory of a stopped node";
+            return Err(Error::new(Kind::InvalidArgument, message).with("data_dir", path.display()));
+        }
+        let identity = tolerate(Identity::load(path), path, findings)?.flatten();
+        let wal = tolerate(wal::inspect(&path.join(LOG)), path, findings)?;
+        findings.extend(wal.iter().flat_map(|wal| &wal.damage).take(10).map(Error::to_string));
+        let mut tags =
+            BTreeSet::from_iter(wal.iter().flat_map(|wal| &wal.groups).map(|log| log.tag));
+        let state = RocksEngine::open_read_only(&path.join(STATE)).map(|engine| engine.view());
+        let state = tolerate(state, path, findings)?.map_or_else(empty, Ok)?;
+        for (group, _) in
+            tolerate(keys::replicas(state.as_ref()), path, findings)?.unwrap_or_default()
+        {
+            let stored = tolerate(verify::stored(state.as_ref(), group), path, findings)?.flatten();
+            tags.extend(stored.map(|stored| Tag { group, replica: stored.replica }));
+        }
+        let mut interrupted = Vec::new();
+        for snapshot in tolerate(verify::interrupted(&path.join(SNAPSHOTS)), path, findings)?
+            .unwrap_or_default()
+        {
+            interrupted.extend(tolerate(snapshot, path, findings)?);
+        }
+        Ok(Survivor {
+            path: path.to_owned(),
+            cluster: identity.and_then(|identity| identity.place).map(|place| place.cluster),
+            tags,
+            state,
+            wal,
+            interrupted,
+            damage: tolerate(Damage::load(Some(path)), path, findings)?,
+            _lock: lock,
+        })
+    }
+
+    /// Replays a replica, if anything of it can be used.
+    pub(super) fn replay(&self, tag: Tag, findings: &mut Vec<String>) -> Result<Option<Candidate>> {
+        let located = |error: Error| error.with("group", tag.group).with("replica", tag.replica);
+        let Some((engine, replayed)) =
+            tolerate(self.try_replay(tag).map_err(located), &self.path, findings)?
+        else {
+            return Ok(None);
+        };
+        let whole =
+            tolerate(replayed.stopped_by.map(located).map_or(Ok(()), Err), &self.path, findings)?
+                .is_some();
+        let marked = match (tag.group, &self.damage) {
+            (GroupId::Partition(partition), Some(damage)) => {
+                damage.of(partition) == Some(tag.replica)
+            }
+            (_, damage) => damage.is_none(),
+        };
+        let intact = whole && !marked && self.wal.as_ref().is_some_and(|wal| wal.damage.is_empty());
+        let view = engine.view()?;
+        Ok(replayed.position.map(|position| Candidate {
+            position,
+            view,
+            voters: replayed.voters,
+            intact,
+        }))
+    }
+
+    fn try_replay(&self, tag: Tag) -> Result<(Arc<dyn Engine>, offline::Replayed)> {
+        let stored = verify::stored(self.state.as_ref(), tag.group)?
+            .filter(|stored| stored.replica == tag.replica);
+        let applied = stored.as_ref().and_then(|stored| stored.applied);
+        if self
+            .interrupted
+            .iter()
+            .any(|snapshot| snapshot.is_of(tag) && applied < snapshot.position)
+        {
+            let message = "the replica was installing a snapshot; to use it, start and stop its node once, and salvage again";
+            return Err(Error::new(Kind::Unavailable, message));
+        }
+        // A new replica has only its log until the engine is flushed.
+        let below = if stored.is_some() { self.state.clone() } else { empty()? };
+        let engine: Arc<dyn Engine> = Arc::new(ScratchEngine::new(below));
+        let mut machine = match tag.group {
+            GroupId::Metadata => metadata::state_machine(engine.clone()),
+            GroupId::Partition(id) => partition::state_machine(id, engine.clone()),
+        };
+        let replayed = offline::replay(self.wal.as_ref(), tag, engine.as_ref(), machine.as_mut())?;
+        Ok((engine, replayed))
+    }
+}

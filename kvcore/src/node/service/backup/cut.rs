@@ -1,0 +1,131 @@
+//! Takes a cut: a view of every partition, all of the same instant. Nothing is logged, so nothing outlasts a failure.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::views::{self, LONGEST_PAUSE, malformed};
+use crate::backup::Header;
+use crate::node::admin::access;
+use crate::node::context::Core;
+use crate::node::service::transactions::participant;
+use crate::partition::{Summary, commits};
+use crate::rpc::convert;
+use crate::rpc::message::{self, BackupReply, backup::Step, execute};
+use crate::types::{Error, Kind, Result};
+
+/// Partitions whose leaders are looked up at once.
+const AT_ONCE: usize = 64;
+/// The timeout of each step, besides the pause.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A cut in progress.
+struct Cut<'a> {
+    core: &'a Core,
+    id: u64,
+    /// The partitions that each node leads.
+    led: BTreeMap<u64, Vec<u32>>,
+    timeout: Duration,
+}
+
+/// Makes one attempt. A failure after writes may have been paused is a `Conflict`, so that the client waits before the next.
+pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Result<BackupReply> {
+    access::sync(core).await?;
+    let state = core.state();
+    // This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
+    let holders: Vec<u64> = stream::iter(0..state.partitions()?)
+        .map(|partition| leader(core, partition, timeout))
+        .buffered(AT_ONCE)
+        .try_collect()
+        .await?;
+    let pause = Duration::from_millis(pause_ms.into()).min(LONGEST_PAUSE);
+    let timeout = pause + core.config.timers.for_network(STEP_TIMEOUT);
+    let mut cut = Cut { core, id: core.seam.entropy.next_u64(), led: BTreeMap::new(), timeout };
+    (0..)
+        .zip(&holders)
+        .for_each(|(partition, node)| cut.led.entry(*node).or_default().push(partition));
+    let created_ms = core.seam.clock.wall_ms();
+    let taken = async {
+        let revision = cut.take(pause_ms).await?;
+        access::sync(core).await?;
+        match core.state().policy == state.policy {
+            true => Ok(revision),
+            false => Err(Error::new(Kind::Unavailable, "users or roles were changed meanwhile")),
+        }
+    };
+    let revision = match taken.await {
+        Ok(revision) => revision,
+        Err(error) => {
+            let release = cut.led.keys().map(|node| cut.send(*node, Step::Keep(false)));
+            release.collect::<FuturesUnordered<_>>().count().await;
+            return Err(match error.kind() {
+                Kind::Unsupported => Error::new(
+                    Kind::Unsupported,
+                    "a backup needs this version on every node; upgrade them all",
+                )
+                .because(error),
+                _ => error.into_kind(Kind::Conflict),
+            });
+        }
+    };
+    let header = Header {
+        cluster: core.cluster.to_string(),
+        created_ms,
+        settings: state.config.clone(),
+        revision,
+        salvaged: false,
+        access: state.policy.changes(),
+    };
+    let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
+    Ok(BackupReply { cut: cut.id, header, holders, ..BackupReply::default() })
+}
+
+/// The node that answers a linearizable read of an empty range.
+async fn leader(core: &Core, partition: u16, timeout: Duration) -> Result<u64> {
+    let nothing = message::Scan {
+        partition: partition.into(),
+        end: Some(Default::default()),
+        ..Default::default()
+    };
+    let executed = participant::send(core, execute::Operation::Scan(nothing), timeout).await?;
+    Ok(convert::node_id(executed.leader).unwrap_or(core.node).0)
+}
+
+impl Cut<'_> {
+    /// Returns the highest revision counter.
+    async fn take(&self, pause_ms: u32) -> Result<u64> {
+        self.at_all(&|led| Step::Pin(message::PinViews { partitions: led.to_vec(), pause_ms }))
+            .await?;
+        // The views are of this instant.
+        let mut summaries = Vec::<Summary>::new();
+        for reply in self.at_all(&|_| Step::Confirm(true)).await? {
+            summaries
+                .extend(postcard::from_bytes::<Vec<Summary>>(&reply.summaries).map_err(malformed)?);
+        }
+        if summaries.len() != self.led.values().map(Vec::len).sum::<usize>() {
+            return Err(Error::new(Kind::Unavailable, "a view was lost"));
+        }
+        let commits = commits(&summaries);
+        if !commits.is_empty() {
+            let commits = bytes::Bytes::from(postcard::to_stdvec(&commits).map_err(malformed)?);
+            self.at_all(&|_| Step::Resolve(commits.clone())).await?;
+        }
+        Ok(summaries.iter().map(|summary| summary.revision).max().unwrap_or(0))
+    }
+
+    /// Runs a step at all nodes at once. Returns at the first failure.
+    async fn at_all(&self, step: &(dyn Fn(&[u32]) -> Step + Sync)) -> Result<Vec<BackupReply>> {
+        let sent = self.led.iter().map(|(node, led)| self.send(*node, step(led)));
+        sent.collect::<FuturesUnordered<_>>().try_collect().await
+    }
+
+    fn send(&self, node: u64, step: Step) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
+        views::send(
+            self.core,
+            message::Backup { cut: self.id, node, step: Some(step) },
+            self.timeout,
+        )
+    }
+}

@@ -1,0 +1,60 @@
+//! Validates and logs a step of a restore, at a partition's leader.
+
+use crate::backup::Record;
+use crate::node::context::Core;
+use crate::node::service::kv::{self, RECORD};
+use crate::node::service::transactions::requests::require_level;
+use crate::partition::Replica;
+use crate::rpc::convert;
+use crate::rpc::message::{self, executed, restore::Step};
+use crate::types::coordination::{Coordination, RestoreStep};
+use crate::types::{Command, Error, Kind, Mutation, Outcome, Result, Room, level};
+
+/// Serves a step, as the leader.
+pub(in crate::node::service) async fn serve(
+    core: &Core,
+    replica: &Replica,
+    request: message::Restore,
+    room: Room,
+) -> Result<message::Executed> {
+    require_level(core, replica, level::RESTORE, "restoring into a running cluster").await?;
+    core.space.admit(false)?;
+    let mut admitted = None;
+    let step = match convert::required(request.step, "step")? {
+        Step::Check(_) => RestoreStep::Check,
+        Step::Begin(revision) if revision <= i64::MAX as u64 => RestoreStep::Begin(revision),
+        Step::Begin(_) => {
+            return Err(Error::new(Kind::InvalidArgument, "the revision is too high"));
+        }
+        Step::Finish(_) => RestoreStep::Finish,
+        Step::Records(encoded) => {
+            let records = Record::decode_all(&encoded)
+                .map_err(|error| error.into_kind(Kind::InvalidArgument))?;
+            kv::named(
+                core.state().partitions()?,
+                request.partition,
+                records.iter().map(|record| record.key),
+            )?;
+            for record in &records {
+                core.config.limits.check_key(record.key)?;
+                core.config.limits.check_value(record.value)?;
+            }
+            admitted = core.storage.admit(encoded.len() + records.len() * RECORD)?;
+            RestoreStep::Records(encoded)
+        }
+    };
+    let command =
+        Command::without_session(Mutation::Coordinate(Coordination::Restore(request.backup, step)));
+    match replica.write(command, Box::new((room, admitted))).await {
+        Ok(Outcome::Found(open)) => {
+            let result = Some(executed::Result::Found(open));
+            Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+        }
+        Ok(_) => Err(Error::internal("unexpected outcome of a restore")),
+        Err(error) if error.kind() == Kind::Conflict => {
+            let message = "the cluster has been written to, or holds another backup; restore into a new cluster";
+            Err(Error::new(Kind::InvalidArgument, message).with("partition", request.partition))
+        }
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,127 @@
+//! The steps of a backup at a node that holds views.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::time::Instant;
+
+use crate::node::context::Core;
+use crate::node::pinned_views::lost;
+use crate::node::service::kv;
+use crate::partition::Summary;
+use crate::rpc::convert;
+use crate::rpc::message::{self, BackupReply, backup::Step};
+use crate::types::transaction::AttemptId;
+use crate::types::{Error, Kind, NodeId, Result};
+
+/// The longest that a backup may pause writes.
+pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// Runs a step at the node that it names.
+pub(super) fn send(
+    core: &Core,
+    request: message::Backup,
+    timeout: Duration,
+) -> BoxFuture<'_, Result<BackupReply>> {
+    let (cut, node) = (request.cut, NodeId(request.node));
+    let sent = async move {
+        if node != core.node {
+            if !core.state().members.contains_key(&node) {
+                return Err(lost());
+            }
+            return core
+                .pool
+                .node(node)
+                .call(request.into(), timeout)
+                .await
+                .map_err(kv::ending)?
+                .try_into();
+        }
+        match convert::required(request.step, "step")? {
+            Step::Read(asked) => return read(core, cut, asked).await,
+            Step::Confirm(_) => return confirm(core, cut).await,
+            Step::Pin(asked) => pin(core, cut, asked).await?,
+            Step::Resolve(commits) => resolve(core, cut, commits).await?,
+            Step::Keep(true) => core.pinned.with(cut, |_| ())?,
+            Step::Keep(false) => core.pinned.release(cut),
+            Step::Begin(_) => return Err(Error::internal("a begin cannot be forwarded")),
+        }
+        Ok(BackupReply::default())
+    };
+    async move {
+        let late = |_| Err(Error::new(Kind::Timeout, "timed out waiting for a step of the backup"));
+        let reply = tokio::time::timeout(timeout, sent).await.unwrap_or_else(late);
+        reply.map_err(|error| error.with("node", node))
+    }
+    .boxed()
+}
+
+async fn pin(core: &Core, cut: u64, asked: message::PinViews) -> Result<()> {
+    let until = Instant::now() + Duration::from_millis(asked.pause_ms.into()).min(LONGEST_PAUSE);
+    core.pinned.open(cut)?;
+    let mut pinning = FuturesUnordered::new();
+    for number in asked.partitions {
+        let partition = kv::named(core.state().partitions()?, number, std::iter::empty())?;
+        pinning.push(core.host.replica(partition).ok_or_else(lost)?.pin(until));
+    }
+    while let Some(pinned) = pinning.next().await {
+        let pinned = pinned?;
+        core.pinned.with(cut, |views| views.pinned.push(pinned))?;
+    }
+    Ok(())
+}
+
+async fn confirm(core: &Core, cut: u64) -> Result<BackupReply> {
+    let pinned = core.pinned.with(cut, |views| std::mem::take(&mut views.pinned))?;
+    let mut confirming: FuturesUnordered<_> =
+        pinned.into_iter().map(|view| view.confirm()).collect();
+    let mut summaries = Vec::<Summary>::new();
+    while let Some(confirmed) = confirming.next().await {
+        let (export, summary) = confirmed?;
+        core.pinned.with(cut, |views| views.confirmed.push(export))?;
+        summaries.push(summary);
+    }
+    let summaries = postcard::to_stdvec(&summaries).map_err(malformed)?.into();
+    Ok(BackupReply { summaries, ..BackupReply::default() })
+}
+
+async fn resolve(core: &Core, cut: u64, commits: Bytes) -> Result<()> {
+    let commits: Vec<AttemptId> = postcard::from_bytes(&commits).map_err(malformed)?;
+    let views = core.pinned.with(cut, |views| std::mem::take(&mut views.confirmed))?;
+    let resolve = move || views.into_iter().map(|view| view.resolved(&commits)).collect();
+    let resolved = core.host.reads.lookups.read(resolve).await?;
+    core.pinned.with(cut, |views| views.confirmed = resolved)
+}
+
+async fn read(core: &Core, cut: u64, asked: message::ReadBlock) -> Result<BackupReply> {
+    let partition = kv::named(core.state().partitions()?, asked.partition, std::iter::empty())?;
+    let view = core.pinned.with(cut, |views| {
+        views.confirmed.iter().find(|view| view.partition() == partition).cloned()
+    })?;
+    let view = view.ok_or_else(lost)?;
+    let read = core.host.reads.scans.read(move || view.block(&asked.start)).await;
+    let (block, next) = read.map_err(|error| match core.host.replica(partition) {
+        // Another replica can serve the next attempt.
+        Some(replica) => {
+            replica.group().found_damaged(&error);
+            kv::damaged(core, &replica, error)
+        }
+        None => error,
+    })?;
+    let crate::backup::Totals { keys, bytes, omitted } = block.totals;
+    Ok(BackupReply {
+        block: block.compressed,
+        keys,
+        bytes,
+        omitted,
+        next,
+        ..BackupReply::default()
+    })
+}
+
+pub(super) fn malformed(error: postcard::Error) -> Error {
+    Error::new(Kind::InvalidArgument, "a step of the backup is malformed").because(error)
+}

@@ -1,0 +1,150 @@
+//! Stores the keys of a backup: through the log of a running partition, or directly in a new data directory.
+//!
+//! Invariant: a running partition takes a backup only if it has never been written to, and serves no client until the
+//! restore is finished. So restored revisions never replace higher ones.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use crate::backup::Record;
+use crate::engine::{Batch, Engine, Family, View, keys};
+use crate::partition::apply::Partition;
+use crate::partition::records;
+use crate::raft::Apply;
+use crate::types::coordination::RestoreStep;
+use crate::types::{GroupId, Kind, Outcome, PartitionId, Result, Revision, Token};
+
+/// The longest that a write waits for the engine's compaction.
+const STALL: Duration = Duration::from_secs(120);
+
+/// The state of a restore into a running partition.
+#[derive(Default)]
+pub(in crate::partition) struct Restore {
+    /// The stored record: the backup's id, and whether the restore is finished.
+    record: Option<(u64, bool)>,
+    flag: Arc<AtomicBool>,
+}
+
+impl Restore {
+    pub(in crate::partition) fn load(&mut self, view: &dyn View, group: GroupId) -> Result<()> {
+        let stored = view.get(Family::Meta, &keys::restore(group))?;
+        self.set(stored.map(|bytes| records::decode(&bytes)).transpose()?);
+        Ok(())
+    }
+
+    pub(in crate::partition) fn in_progress(&self) -> bool {
+        matches!(self.record, Some((_, false)))
+    }
+
+    /// Follows [`in_progress`](Restore::in_progress), for other threads.
+    pub(in crate::partition) fn flag(&self) -> Arc<AtomicBool> {
+        self.flag.clone()
+    }
+
+    fn set(&mut self, record: Option<(u64, bool)>) {
+        self.record = record;
+        self.flag.store(self.in_progress(), Ordering::Release);
+    }
+}
+
+impl Partition {
+    /// Applies a step. The outcome says whether the partition still takes the backup's keys.
+    pub(in crate::partition) fn restore(
+        &mut self,
+        backup: u64,
+        step: &RestoreStep<&[u8]>,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        let refused = |kind: Kind| Ok(Outcome::Refused { code: kind.code(), revision: None });
+        match (self.restore.record, step) {
+            (Some((id, true)), _) if id == backup => return Ok(Outcome::Found(false)),
+            (Some((id, false)), _) if id == backup => {}
+            (None, RestoreStep::Check | RestoreStep::Begin(_)) if self.header.revision == 0 => {}
+            _ => return refused(Kind::Conflict),
+        }
+        let finished = match *step {
+            RestoreStep::Check => return Ok(Outcome::Found(true)),
+            RestoreStep::Records(encoded) => {
+                let valid = |all: &Vec<Record<'_>>| {
+                    all.iter().all(|it| it.revision <= self.header.revision)
+                };
+                let Some(all) = Record::decode_all(encoded).ok().filter(valid) else {
+                    return refused(Kind::InvalidArgument);
+                };
+                all.iter().try_for_each(|record| self.import(record, batch))?;
+                return Ok(Outcome::Found(true));
+            }
+            RestoreStep::Begin(revision) => {
+                self.header.revision = self.header.revision.max(revision);
+                false
+            }
+            RestoreStep::Finish => true,
+        };
+        self.restore.set(Some((backup, finished)));
+        batch.put(Family::Meta, keys::restore(self.group), records::encode(&(backup, finished))?);
+        Ok(Outcome::Found(!finished))
+    }
+
+    fn import(&mut self, record: &Record<'_>, batch: &mut Batch) -> Result<()> {
+        self.store(record.key, record.value, record.revision, batch);
+        match record.ttl_ms {
+            0 => Ok(()),
+            ttl_ms => self.set_ttl(
+                record.key,
+                record.revision,
+                Some(Duration::from_millis(ttl_ms)),
+                batch,
+            ),
+        }
+    }
+}
+
+/// Writes the keys of a backup into an empty engine. Blocks.
+pub struct Importer {
+    engine: Arc<dyn Engine>,
+    partitions: Vec<Partition>,
+}
+
+impl Importer {
+    /// Creates the partitions, with their revision counters at `revision`.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    pub fn new(engine: Arc<dyn Engine>, partitions: u16, revision: Revision) -> Result<Importer> {
+        let (mut importer, mut batch) = (Importer { engine, partitions: Vec::new() }, Batch::new());
+        for number in 0..partitions {
+            let mut partition = Partition::offline(PartitionId(number), importer.engine.clone());
+            partition.header.revision = revision;
+            partition.store_header(&mut batch)?;
+            importer.partitions.push(partition);
+        }
+        importer.write(&batch).map(|()| importer)
+    }
+
+    /// Stores keys.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    pub fn import(&mut self, records: &[Record<'_>]) -> Result<()> {
+        let bytes = records.iter().map(|record| record.key.len() + record.value.len() + 16).sum();
+        let (count, mut batch) = (self.partitions.len() as u16, Batch::with_capacity(bytes));
+        for record in records {
+            let number = Token::of(record.key).partition(count).0;
+            if let Some(partition) = self.partitions.get_mut(usize::from(number)) {
+                partition.import(record, &mut batch)?;
+            }
+        }
+        self.write(&batch)?;
+        self.partitions.iter_mut().for_each(Partition::written);
+        Ok(())
+    }
+
+    /// Writes a batch, and waits for the engine if it has to catch up.
+    ///
+    /// # Errors
+    /// As [`Engine::write`].
+    pub fn write(&self, batch: &Batch) -> Result<()> {
+        self.engine.write_waiting(batch, STALL)
+    }
+}

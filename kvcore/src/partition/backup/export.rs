@@ -1,0 +1,216 @@
+//! Reads a view of a partition as the blocks of a backup. Blocks on the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::apply::Restore;
+use crate::backup::{BLOCK_BYTES, Block, Record, Totals};
+use crate::engine::{BULK_BYTES, Batch, Family, Measure, View, keys, overlaid};
+use crate::partition::apply::{Header, split_stored};
+use crate::partition::elapsed::Elapsed;
+use crate::partition::expiry::apply::{self as expiry, Expires};
+use crate::partition::records;
+use crate::partition::transactions::apply::Record as Transaction;
+use crate::types::expiry::{ELECTIONS, LOCKS};
+use crate::types::transaction::AttemptId;
+use crate::types::{
+    Bug, Change, Error, GroupId, Kind, PartitionId, Result, Revision, limits, planted,
+};
+
+/// Keys per block at most, which bounds the memory for small ones.
+const BLOCK_KEYS: usize = 32 * 1024;
+
+// A backup must not displace the cache.
+const _: () = assert!(BLOCK_BYTES >= BULK_BYTES);
+
+/// One view of one partition. Cheap to clone.
+#[derive(Clone)]
+pub struct Export {
+    partition: PartitionId,
+    pub(super) view: Arc<dyn View>,
+    /// The elapsed time from which remaining TTLs are counted.
+    now: u64,
+}
+
+/// What the other partitions of a backup must know of a view.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Summary {
+    /// Its partition.
+    pub partition: PartitionId,
+    /// Its revision counter.
+    pub revision: Revision,
+    /// The transactions with staged writes here.
+    pub prepared: Vec<AttemptId>,
+    /// The commit records here, each for one participant.
+    pub committed: Vec<(AttemptId, PartitionId)>,
+}
+
+/// The transactions that have committed at their homes, and whose writes are still staged somewhere.
+pub fn commits(summaries: &[Summary]) -> BTreeSet<AttemptId> {
+    let mut prepared = BTreeSet::new();
+    summaries.iter().for_each(|summary| prepared.extend(summary.prepared.iter().copied()));
+    let mut commits = BTreeSet::new();
+    for (attempt, _) in summaries.iter().flat_map(|summary| &summary.committed) {
+        if prepared.contains(attempt) && !planted(Bug::UnresolvedCut) {
+            commits.insert(*attempt);
+        }
+    }
+    commits
+}
+
+pub(super) fn restoring() -> Error {
+    let message = "a backup is being restored into this cluster; wait for that, or run the restore again if it was interrupted";
+    Error::new(Kind::Unavailable, message).blocked()
+}
+
+impl Export {
+    pub(super) fn new(partition: PartitionId, view: Arc<dyn View>, now: u64) -> Export {
+        Export { partition, view, now }
+    }
+
+    /// For the state of a stopped replica.
+    ///
+    /// # Errors
+    /// `Corruption`, `Internal`.
+    pub fn stopped(partition: PartitionId, view: Arc<dyn View>) -> Result<Export> {
+        let stored = view.get(Family::Meta, &keys::elapsed_time(GroupId::Partition(partition)))?;
+        Ok(Export::new(partition, view, records::decode_or_default::<Elapsed>(stored)?.micros))
+    }
+
+    /// Its partition.
+    pub fn partition(&self) -> PartitionId {
+        self.partition
+    }
+
+    fn group(&self) -> GroupId {
+        GroupId::Partition(self.partition)
+    }
+
+    /// Reads the revision counter and the unfinished transactions.
+    ///
+    /// # Errors
+    /// `Unavailable` during a restore; `Corruption`, `Internal`.
+    pub fn summary(&self) -> Result<Summary> {
+        let (view, group, mut restore) = (self.view.as_ref(), self.group(), Restore::default());
+        restore.load(view, group)?;
+        if restore.in_progress() {
+            return Err(restoring());
+        }
+        let revision = Header::read(view, group)?.revision;
+        let mut summary = Summary { partition: self.partition, revision, ..Summary::default() };
+        records::each(view, keys::transaction_range(group), usize::MAX, &mut |item| {
+            match Transaction::decode(&item.value)? {
+                Transaction::Prepared { attempt, part, .. } if !part.writes.is_empty() => {
+                    summary.prepared.push(attempt)
+                }
+                Transaction::Committed(attempt, participant) => {
+                    summary.committed.push((attempt, participant))
+                }
+                Transaction::Prepared { .. } | Transaction::Floor(_) => {}
+            }
+            Ok(())
+        })?;
+        Ok(summary)
+    }
+
+    /// Visits the staged writes of a transaction, with their revisions.
+    ///
+    /// # Errors
+    /// `Corruption`, `Internal`.
+    pub fn staged(
+        &self,
+        attempt: AttemptId,
+        visit: &mut dyn FnMut(&Change<&[u8]>, Revision),
+    ) -> Result<()> {
+        if let Some(stored) = self.view.get(Family::Meta, &keys::prepared(self.group(), attempt))?
+            && let Transaction::Prepared { first_revision, part, .. } =
+                Transaction::decode(&stored)?
+        {
+            part.writes
+                .iter()
+                .zip(first_revision..)
+                .for_each(|(write, revision)| visit(write, revision));
+        }
+        Ok(())
+    }
+
+    /// The same view with the staged writes of these transactions applied. Their expiries are stored already.
+    ///
+    /// # Errors
+    /// `Corruption`, `Internal`.
+    pub fn resolved(self, commits: &[AttemptId]) -> Result<Export> {
+        let (group, mut batch) = (self.group(), Batch::new());
+        for attempt in commits {
+            self.staged(*attempt, &mut |write, revision| match write {
+                Change::Put { key, value } => {
+                    batch.put_pieces(
+                        Family::Data,
+                        &[&keys::data(group, key)],
+                        &[&revision.to_le_bytes(), value],
+                    );
+                }
+                Change::Delete { key } => batch.delete(Family::Data, keys::data(group, key)),
+            })?;
+        }
+        Ok(if batch.is_empty() {
+            self
+        } else {
+            Export { view: overlaid(self.view, &batch), ..self }
+        })
+    }
+
+    /// The block that begins at a key, and where the next one begins if there is one.
+    ///
+    /// # Errors
+    /// `Corruption`, `Internal`.
+    pub fn block(&self, start: &[u8]) -> Result<(Block, Option<Bytes>)> {
+        let group = self.group();
+        let range = keys::data(group, start)..keys::data_range(group).end;
+        let page =
+            self.view.page(Family::Data, range, false, Measure::of(BLOCK_KEYS, BLOCK_BYTES))?;
+        let user_key = |stored| {
+            keys::user_key(stored)
+                .ok_or_else(|| Error::new(Kind::Corruption, "a stored key is too short"))
+        };
+        let Some(last) = page.items.last() else { return Ok((Block::default(), None)) };
+        let next = [&user_key(&last.key)?[..], &[0]].concat();
+        let expiries = self.expiries(start, &next)?;
+        let (mut encoded, mut totals) = (Vec::with_capacity(BLOCK_BYTES), Totals::default());
+        for item in &page.items {
+            let (key, (revision, value)) = (user_key(&item.key)?, split_stored(&item.value)?);
+            let expires = expiries.get(&key).into_iter().flatten().find(|(of, _)| *of == revision);
+            let held = || key.starts_with(LOCKS) || key.starts_with(ELECTIONS);
+            let ttl_ms = match expires {
+                None => 0,
+                Some((_, Expires::At(deadline))) if !held() => {
+                    let left = deadline.saturating_sub(self.now).div_ceil(1000);
+                    left.clamp(1, limits::LONGEST_TTL.as_secs() * 1000)
+                }
+                // Their holders do not carry over to a restored cluster.
+                Some(_) => {
+                    totals.omitted += 1;
+                    continue;
+                }
+            };
+            Record { key: &key, value, revision, ttl_ms }.encode(&mut encoded)?;
+            totals.keys += 1;
+            totals.bytes += (key.len() + value.len()) as u64;
+        }
+        Ok((Block::compress(&encoded, totals), page.more.then(|| next.into())))
+    }
+
+    /// The expiry records of the user keys in a range.
+    fn expiries(&self, start: &[u8], end: &[u8]) -> Result<BTreeMap<Bytes, expiry::Record>> {
+        let (group, mut found) = (self.group(), BTreeMap::new());
+        let prefix = keys::expiry(group, &[]).len();
+        let range = keys::expiry(group, start)..keys::expiry(group, end);
+        records::each(self.view.as_ref(), range, usize::MAX, &mut |item| {
+            found.insert(item.key.slice(prefix..), records::decode(&item.value)?);
+            Ok(())
+        })?;
+        Ok(found)
+    }
+}
