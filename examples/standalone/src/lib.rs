@@ -3,9 +3,9 @@
 //! It is a library so that the binary and `python -m distkv` run the same code.
 //!
 //! It uses only `kvcore::api`, like any other host. `serve` starts a node, prints one ready line to stdout, and
-//! closes the node on a signal or after it leaves the cluster. `verify` and `inspect` read a stopped node's data
-//! directory; `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
-//! `status --watch`, `dump`, `load` and `lock` run until their work is complete, and `watch` until it is stopped.
+//! closes the node on a signal or after it leaves the cluster. `verify`, `inspect`, `salvage` and
+//! `restore --data-dir` work on files; `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
+//! `status --watch`, `dump`, `load`, `backup`, `restore` and `lock` run until their work is complete, and `watch` until it is stopped.
 //!
 //! Guarantees for scripts: stdout carries only results. Errors go to stderr as `error: Kind: message`. The exit
 //! status is 0 for success, 1 for an error or an absent key, and 2 for a usage error. Closing the pipe during a
@@ -109,6 +109,24 @@ enum Command {
     ///
     /// A key with ttl_ms expires that long after it is loaded.
     Load(commands::load::Load),
+    /// Write a backup of the whole cluster at one instant, with its users and roles.
+    ///
+    /// Needs the admin role. Writes pause briefly at the start. Leased keys, locks and elections are left out. An
+    /// existing backup at DEST is replaced only when the new one is complete. If a node stops meanwhile, a backup to
+    /// a file starts over, and one to stdout fails. The summary goes to stderr if DEST is -.
+    Backup(commands::backup::Backup),
+    /// Restore a backup as a new cluster.
+    ///
+    /// With --data-dir, start a node on DIR afterwards and let the others join it. With --online, the data goes
+    /// directly to all nodes, so it may be more than one node holds; if that is interrupted, the cluster refuses
+    /// reads and writes until it is run again. Keys keep their revisions and remaining TTLs, and new revisions are
+    /// higher than any of the old cluster.
+    Restore(commands::backup::Restore),
+    /// Make a backup from the surviving data directories after a quorum is lost for good.
+    ///
+    /// Changes nothing in the directories. It first reports which partitions are missing or may lack writes.
+    #[cfg(feature = "rocksdb")]
+    Salvage(commands::salvage::Salvage),
     /// Show the status of the responding node and its cluster.
     Status(commands::status::Status),
     /// Check that every member answers and every replica is up to date; exit 1 if not.
@@ -148,7 +166,7 @@ enum Command {
     /// Create and revoke tokens, which identify users without a client certificate.
     #[command(subcommand)]
     Token(commands::security::access::Token),
-    /// Check the data directory of a stopped node; exit 1 on corruption.
+    /// Check a backup, or the data directory of a stopped node; exit 1 on corruption.
     #[cfg(feature = "rocksdb")]
     Verify(commands::offline::Verify),
     /// Summarize the data directory of a stopped node.
@@ -162,7 +180,7 @@ enum Command {
 
 /// Runs a command line, whose first argument is the program name, and returns the exit status.
 ///
-/// Writes to stdout and stderr, and `serve`, `watch` and `lock` handle signals, so call it in a dedicated process.
+/// Writes to stdout and stderr, and some commands handle signals, so call it in a dedicated process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
     let command = match CommandLine::try_parse_from(arguments) {
         Ok(line) => line.command,
@@ -187,6 +205,10 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Scan(scan) => scan.run(),
         Command::Dump(dump) => dump.run(),
         Command::Load(load) => load.run(),
+        Command::Backup(backup) => backup.run(),
+        Command::Restore(restore) => restore.run(),
+        #[cfg(feature = "rocksdb")]
+        Command::Salvage(salvage) => salvage.run(),
         Command::Status(status) => status.run(),
         Command::Health(check) => check.health(),
         Command::OkToStop(check) => check.run(),

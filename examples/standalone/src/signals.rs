@@ -1,4 +1,4 @@
-//! Receives signals on a thread, for `watch` and `lock`.
+//! Receives signals on a thread.
 
 use std::ffi::c_int;
 use std::io;

@@ -1,5 +1,6 @@
 //! One module per command.
 
+pub mod backup;
 pub mod commit;
 pub mod completion;
 pub mod dump;
@@ -15,6 +16,8 @@ pub mod plan;
 pub mod prefix;
 pub mod remove;
 pub mod ring;
+#[cfg(feature = "rocksdb")]
+pub mod salvage;
 pub mod scan;
 pub mod security;
 pub mod serve;

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use kvcore::api::{self, Inspection, Result};
+use kvcore::api::{self, Error, Inspection, Kind, Result};
 
+use super::backup;
 use crate::logging;
 use crate::output::report;
 
@@ -31,7 +32,8 @@ impl Inspect {
 
 #[derive(Args)]
 pub struct Verify {
-    /// The node's data directory
+    /// A stopped node's data directory, a backup file, or - for a backup on stdin
+    #[arg(value_name = "PATH")]
     dir: PathBuf,
     /// Print a JSON object
     #[arg(long)]
@@ -41,6 +43,14 @@ pub struct Verify {
 impl Verify {
     pub fn run(self) -> Result<ExitCode> {
         logging::begin("off")?;
+        if backup::is_stream(&self.dir) || self.dir.exists() && !self.dir.is_dir() {
+            return backup::verify(&self.dir, self.json);
+        }
+        if !self.dir.exists() {
+            let missing =
+                Error::new(Kind::InvalidArgument, "there is no such data directory or backup");
+            return Err(missing.with("path", self.dir.display()));
+        }
         let inspection = api::inspect(&self.dir, true)?;
         let text = if self.json { report::json(&inspection)? } else { verdict(&inspection) };
         report::print(text.as_bytes())?;

@@ -122,6 +122,9 @@ fn draw(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> Stri
         ),
     ];
     let mut text: String = facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect();
+    if !status.stuck.is_empty() || status.metadata_leader.is_none() {
+        text.push_str("\nThere is no quorum. Start the stopped nodes; if their data is lost, see docs/recovery.md.\n");
+    }
     if let Some(ring) = ring.filter(|ring| !ring.moves.is_empty()) {
         text.push('\n');
         text.push_str(&moves::table(&ring.moves, columns));

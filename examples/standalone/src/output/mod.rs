@@ -1,5 +1,6 @@
 //! Formatting of results for terminals and scripts.
 
+pub mod backup;
 pub mod moves;
 pub mod progress_bar;
 pub mod report;

@@ -1,7 +1,9 @@
-//! Progress bars for `dump` and `load`, shown only if stderr is a terminal.
+//! Progress bars, shown only if stderr is a terminal.
 
-use indicatif::{ProgressBar, ProgressStyle};
-use kvcore::api::{Error, Result};
+use std::sync::Arc;
+
+use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
+use kvcore::api::{Error, OnProgress, Progress, Result};
 
 /// For so many bytes, or for as many as come.
 ///
@@ -27,6 +29,29 @@ pub fn bytes(verb: &'static str, bytes: Option<u64>) -> Result<ProgressBar> {
 pub fn keys(verb: &'static str) -> Result<ProgressBar> {
     let template = "{msg} {spinner} {human_pos} keys in {elapsed}";
     Ok(ProgressBar::no_length().with_style(style(template)?).with_message(verb))
+}
+
+/// A bar, and the callback through which the core moves it.
+///
+/// # Errors
+/// `Internal`; a bug.
+pub fn reported(verb: &'static str) -> Result<(ProgressBar, OnProgress)> {
+    let bar = ProgressBar::no_length()
+        .with_style(style("{prefix} {wide_bar} {msg} in {elapsed}")?)
+        .with_prefix(verb);
+    let moved = bar.clone();
+    let report = move |progress: Progress| {
+        if progress.total > 0 {
+            moved.set_length(progress.total);
+            moved.set_position(progress.done);
+        }
+        moved.set_message(format!(
+            "{} keys, {}",
+            HumanCount(progress.keys),
+            HumanBytes(progress.bytes)
+        ));
+    };
+    Ok((bar, Arc::new(report)))
 }
 
 fn style(template: &str) -> Result<ProgressStyle> {

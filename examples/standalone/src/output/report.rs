@@ -19,6 +19,18 @@ pub fn print(result: &[u8]) -> Result<()> {
     Ok(())
 }
 
+/// Prints a result; to stderr if stdout carries data.
+///
+/// # Errors
+/// As [`print()`].
+pub fn print_beside(text: &str, stdout_is_taken: bool) -> Result<()> {
+    if stdout_is_taken {
+        say(text.trim_end());
+        return Ok(());
+    }
+    print(text.as_bytes())
+}
+
 /// Prints a number on a line, or as the only field of a JSON object.
 ///
 /// # Errors

@@ -1,0 +1,169 @@
+//! `distkv backup` and `restore`, and `verify` for a backup.
+
+use std::io::{self, IsTerminal};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytesize::ByteSize;
+use clap::{ArgGroup, Args};
+use indicatif::ProgressBar;
+use kvcore::api::{
+    self, BackupInfo, BackupOptions, Destination, Error, Kind, Op, RestoreOptions, Result, Source,
+};
+use signal_hook::consts::{SIGINT, SIGTERM};
+
+use crate::args::endpoints::Target;
+use crate::logging;
+use crate::output::{backup, progress_bar, report};
+use crate::signals::Listener;
+
+/// How soon a signal is noticed.
+const POLL: Duration = Duration::from_millis(50);
+
+#[derive(Args)]
+pub struct Backup {
+    /// The backup file, or - for stdout. Written as DEST.part and renamed when complete
+    dest: PathBuf,
+    /// Rate limit in uncompressed bytes per second; 0 for none
+    #[arg(long, value_name = "BYTES", default_value = "100MiB")]
+    rate: ByteSize,
+    /// Print the summary as a JSON object
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Backup {
+    pub fn run(self) -> Result<ExitCode> {
+        let destination = destination(&self.dest)?;
+        let (client, _) = self.target.connect()?;
+        let (bar, progress) = progress_bar::reported("backing up")?;
+        let mut options = BackupOptions::default();
+        (options.rate, options.progress) = (self.rate.as_u64(), Some(progress));
+        let info = complete(|| client.backup(destination, options), &bar)?;
+        summarize(&info, self.json, is_stream(&self.dest))
+    }
+}
+
+#[derive(Args)]
+#[command(group = ArgGroup::new("into").required(true).args(["data_dir", "online"]))]
+pub struct Restore {
+    /// The backup file, or - for stdin (only with --data-dir)
+    src: PathBuf,
+    /// Create the data directory of a new cluster's first node
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Restore into the running cluster at --endpoints, which must never have been written to
+    #[arg(long)]
+    online: bool,
+    /// Partition count of the new cluster, at least the backup's [default: the backup's]
+    #[arg(long, value_name = "N", conflicts_with = "online")]
+    partitions: Option<u16>,
+    /// Replication factor of the new cluster [default: the backup's]
+    #[arg(long, value_name = "N", conflicts_with = "online")]
+    replication_factor: Option<u8>,
+    /// Make new revisions and fencing tokens higher than this too
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    revision_floor: u64,
+    /// Print the summary as a JSON object
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+impl Restore {
+    pub fn run(self) -> Result<ExitCode> {
+        let (bar, progress) = progress_bar::reported("restoring")?;
+        let mut options = RestoreOptions::default();
+        (options.partitions, options.replication_factor) =
+            (self.partitions, self.replication_factor);
+        (options.revision_floor, options.progress) = (self.revision_floor, Some(progress));
+        let info = match self.data_dir {
+            Some(dir) => {
+                logging::begin("off")?;
+                let source = source(&self.src)?;
+                complete(|| api::restore(source, dir, options), &bar)?
+            }
+            None if is_stream(&self.src) => {
+                let message =
+                    "--online reads the backup twice, so it needs a file; save the stream first";
+                return Err(Error::new(Kind::InvalidArgument, message));
+            }
+            None => {
+                let (client, _) = self.target.connect()?;
+                complete(|| client.restore(self.src, options), &bar)?
+            }
+        };
+        summarize(&info, self.json, false)
+    }
+}
+
+/// Checks a backup, and prints its summary.
+#[cfg(feature = "rocksdb")]
+pub fn verify(path: &Path, json: bool) -> Result<ExitCode> {
+    let (bar, progress) = progress_bar::reported("verifying")?;
+    let verified = api::verify_backup(source(path)?, Some(progress)).wait();
+    bar.finish_and_clear();
+    summarize(&verified?, json, false)
+}
+
+/// Whether a path stands for stdin or stdout.
+pub fn is_stream(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
+/// A file, or stdout unless that is a terminal.
+pub fn destination(path: &Path) -> Result<Destination> {
+    match is_stream(path) {
+        true if io::stdout().is_terminal() => Err(on_terminal("stdout")),
+        true => Ok(Destination::Stream(Box::new(io::stdout()))),
+        false => Ok(path.to_owned().into()),
+    }
+}
+
+fn source(path: &Path) -> Result<Source> {
+    match is_stream(path) {
+        true if io::stdin().is_terminal() => Err(on_terminal("stdin")),
+        true => Ok(Source::Stream(Box::new(io::stdin()))),
+        false => Ok(path.to_owned().into()),
+    }
+}
+
+fn on_terminal(stream: &str) -> Error {
+    Error::new(
+        Kind::InvalidArgument,
+        format!("a backup is binary, and {stream} is a terminal; use a pipe or name a file"),
+    )
+}
+
+/// Waits for an operation. A signal cancels it, so that it removes what it has written; a second one ends the process.
+fn complete(start: impl FnOnce() -> Op<BackupInfo>, bar: &ProgressBar) -> Result<BackupInfo> {
+    let signalled = Arc::new(AtomicBool::new(false));
+    let flag = signalled.clone();
+    let _listener = Listener::start(&[SIGINT, SIGTERM], move |signal| {
+        if flag.swap(true, Ordering::AcqRel) {
+            drop(signal_hook::low_level::emulate_default_handler(signal.number));
+        }
+    })?;
+    let operation = start();
+    loop {
+        if let Some(result) = operation.wait_for(POLL) {
+            bar.finish_and_clear();
+            return result;
+        }
+        if signalled.load(Ordering::Acquire) {
+            operation.cancel();
+        }
+    }
+}
+
+/// Prints a backup's summary; to stderr if the backup itself went to stdout.
+fn summarize(info: &BackupInfo, json: bool, on_stdout: bool) -> Result<ExitCode> {
+    let text = if json { report::json(info)? } else { backup::summary(info) };
+    report::print_beside(&text, on_stdout).map(|()| ExitCode::SUCCESS)
+}

@@ -1,0 +1,48 @@
+//! `distkv salvage`: makes a backup from the data directories that survived a lost quorum.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use kvcore::api::{self, Result};
+
+use super::backup::{destination, is_stream};
+use crate::logging;
+use crate::output::{backup, progress_bar, report};
+
+#[derive(Args)]
+pub struct Salvage {
+    /// The data directories of all surviving nodes, which must be stopped
+    #[arg(required = true, value_name = "DIR")]
+    dirs: Vec<PathBuf>,
+    /// The backup file, or - for stdout. Without it, only the report is printed
+    #[arg(long, value_name = "DEST")]
+    out: Option<PathBuf>,
+    /// Print one JSON object at the end: report, and backup (null without --out)
+    #[arg(long)]
+    json: bool,
+}
+
+impl Salvage {
+    pub fn run(self) -> Result<ExitCode> {
+        logging::begin("off")?;
+        let destination = self.out.as_deref().map(destination).transpose()?;
+        let on_stdout = self.out.as_deref().is_some_and(is_stream);
+        let salvage = api::salvage(&self.dirs)?;
+        if !self.json {
+            report::print_beside(&backup::salvage(salvage.report()), on_stdout)?;
+        }
+        let (bar, progress) = progress_bar::reported("salvaging")?;
+        let written = destination.map(|destination| salvage.write(destination, progress.as_ref()));
+        bar.finish_and_clear();
+        let info = written.transpose()?;
+        let text = match (self.json, &info) {
+            (true, _) => {
+                report::json(&serde_json::json!({ "report": salvage.report(), "backup": info }))?
+            }
+            (false, Some(info)) => format!("\n{}", backup::summary(info)),
+            (false, None) => "\nnothing was written; add --out DEST to make a backup\n".into(),
+        };
+        report::print_beside(&text, on_stdout).map(|()| ExitCode::SUCCESS)
+    }
+}

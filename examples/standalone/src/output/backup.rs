@@ -1,0 +1,87 @@
+//! Formats the summary of a backup and the report of a salvage.
+
+use kvcore::api::BackupInfo;
+#[cfg(feature = "rocksdb")]
+use kvcore::api::{SalvageReport, Survival};
+use time::OffsetDateTime;
+
+use super::table;
+
+/// One fact a line.
+pub fn summary(info: &BackupInfo) -> String {
+    let seconds = i64::try_from(info.created_ms / 1000).unwrap_or(i64::MAX);
+    let taken = OffsetDateTime::from_unix_timestamp(seconds).map_or_else(
+        |_| "-".into(),
+        |at| format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second()),
+    );
+    let facts = [
+        ("cluster", info.cluster.clone()),
+        (if info.salvaged { "salvaged" } else { "taken" }, taken),
+        ("keys", info.keys.to_string()),
+        ("data", table::bytes(info.bytes)),
+        ("backup size", table::bytes(info.file_bytes)),
+        ("omitted", format!("{} leased keys, locks and elections", info.omitted)),
+        ("users", info.users.to_string()),
+        ("partitions", info.partitions.to_string()),
+        ("highest revision", info.revision.to_string()),
+        ("format", info.format.to_string()),
+    ];
+    facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect()
+}
+
+/// The groups, then what may be missing.
+#[cfg(feature = "rocksdb")]
+pub fn salvage(report: &SalvageReport) -> String {
+    // Paths and findings may hold control characters.
+    let printable = |text: &str| -> String {
+        text.chars()
+            .map(|c| if c.is_control() { c.escape_default().collect() } else { String::from(c) })
+            .collect()
+    };
+    let rows = report.groups.iter().map(|group| {
+        let survival = match group.survival {
+            Survival::Complete => "complete",
+            Survival::Missing => "MISSING",
+            _ => "may lack writes",
+        };
+        let directory = printable(group.directory.as_deref().unwrap_or("-"));
+        [
+            group.group.clone(),
+            survival.into(),
+            group.keys.to_string(),
+            group.index.to_string(),
+            directory,
+        ]
+    });
+    let mut text = table::table(["GROUP", "STATE", "KEYS", "LOG INDEX", "FROM"], rows) + "\n";
+    for finding in &report.findings {
+        text += &format!("unreadable: {}\n", printable(finding));
+    }
+    for transaction in &report.transactions {
+        let keys = if transaction.keys.is_empty() {
+            "unknown keys".into()
+        } else {
+            transaction.keys.join(" ")
+        };
+        text += &format!(
+            "a transaction may lack its writes in partition {}: {keys}\n",
+            transaction.partition
+        );
+    }
+    let count = |survival| report.groups.iter().filter(|group| group.survival == survival).count();
+    let (missing, behind) = (count(Survival::Missing), count(Survival::MayLackWrites));
+    if missing > 0 {
+        text += &format!(
+            "{missing} groups are MISSING: their data is lost unless another directory or a backup has it\n"
+        );
+    }
+    if behind > 0 {
+        text += &format!(
+            "{behind} groups have no quorum here: their last acknowledged writes may be missing, and transactions may be applied in part\n"
+        );
+    }
+    if missing + behind == 0 {
+        text += "every group has a quorum here: no acknowledged write is missing\n";
+    }
+    text
+}
