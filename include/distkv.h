@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 5
+#define DISTKV_API_VERSION 6
 
 /**
  * No error.
@@ -313,9 +313,9 @@ typedef struct distkv_lock distkv_lock;
 typedef struct distkv_node distkv_node;
 
 /**
- * Options for a node, a client, a call, a scan, a watch or cluster tuning. Functions copy the options that they
- * are given, so the caller may change, reuse or free them afterwards. A function ignores settings that do not
- * apply to it, except that a write rejects a TTL, lease or fence that it cannot apply.
+ * Options for a node, a client, a call, a scan, a watch, a backup, a restore or cluster tuning. Functions copy
+ * the options that they are given, so the caller may change, reuse or free them afterwards. A function ignores
+ * settings that do not apply to it, except that a write rejects a TTL, lease or fence that it cannot apply.
  */
 typedef struct distkv_options distkv_options;
 
@@ -2586,6 +2586,126 @@ distkv_error *distkv_client_tune(const distkv_client *client,
 distkv_future *distkv_client_tune_async(const distkv_client *client, const distkv_options *options);
 
 /**
+ * Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+ */
+distkv_error *distkv_options_set_backup_rate(distkv_options *options,
+                                             uint64_t bytes_per_second);
+
+/**
+ * Restore: new revisions and fencing tokens are higher than this, and always higher than those of the backup.
+ * Default: 0. Since API version 6.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+ */
+distkv_error *distkv_options_set_revision_floor(distkv_options *options,
+                                                uint64_t revision);
+
+/**
+ * Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the
+ * start. Leased keys, locks and elections are left out. The file gets its name only when it is complete and
+ * synced. Since API version 6.
+ *
+ * @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
+ * @param options The backup rate and the timeout of each request, NULL for the defaults. Read during the call
+ *                only.
+ * @param json    Receives a summary, a JSON object {"format", "cluster", "created_ms", "partitions",
+ *                "replication_factor", "revision", "salvaged", "keys", "bytes", "omitted", "users",
+ *                "file_bytes"} to which later versions may add fields, in UTF-8 and not NUL-terminated; NULL on
+ *                failure. Free it with distkv_bytes_free. May be NULL.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT (the file cannot be created, is being written, or exists and is not
+ * a backup), DISTKV_PERMISSION_DENIED (the caller is not an administrator), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT,
+ * DISTKV_STORAGE_FULL, DISTKV_UNSUPPORTED (a node runs an older version), DISTKV_CLOSED, DISTKV_FORKED,
+ * DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+ */
+distkv_error *distkv_client_backup(const distkv_client *client,
+                                   const char *path,
+                                   const distkv_options *options,
+                                   distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_backup, with the same arguments. Since API version 6.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_backup_async(const distkv_client *client,
+                                          const char *path,
+                                          const distkv_options *options);
+
+/**
+ * Reads a backup file completely and checks it. Needs no node. Since API version 6.
+ *
+ * @param path The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
+ * @param json Receives a summary, as in distkv_client_backup. May be NULL.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT (the file cannot be opened or is not a backup), DISTKV_CORRUPTION
+ * (it is truncated or corrupt), DISTKV_UNSUPPORTED (it has a newer format), DISTKV_WOULD_DEADLOCK,
+ * DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+ */
+distkv_error *distkv_verify_backup(const char *path,
+                                   distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_verify_backup, with the same arguments. Since API version 6.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_verify_backup_async(const char *path);
+
+/**
+ * Restores a backup file into a running cluster that has never been written to. The cluster may be in memory.
+ * The file is verified first. Other calls fail with DISTKV_UNAVAILABLE until the restore is complete; after an
+ * interruption, call this again. Since API version 6.
+ *
+ * @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
+ * @param options The revision floor and the timeout of each request, NULL for the defaults. Read during the
+ *                call only.
+ * @param json    Receives a summary, as in distkv_client_backup. May be NULL.
+ * @return As distkv_verify_backup and distkv_client_put; DISTKV_INVALID_ARGUMENT also if the cluster has been
+ * written to or has fewer partitions than the backup; DISTKV_PERMISSION_DENIED unless the caller is an
+ * administrator; DISTKV_UNSUPPORTED below feature level 5. Thread-safe.
+ */
+distkv_error *distkv_client_restore(const distkv_client *client,
+                                    const char *path,
+                                    const distkv_options *options,
+                                    distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_restore, with the same arguments. Since API version 6.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_restore_async(const distkv_client *client,
+                                           const char *path,
+                                           const distkv_options *options);
+
+/**
+ * Restores a backup file into a data directory. A node started on it is the first of a new cluster, which
+ * others join. On failure or cancellation, what was written is removed. Since API version 6.
+ *
+ * @param path     The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
+ * @param data_dir The directory to create. NUL-terminated; need not be UTF-8. Borrowed for the call.
+ * @param options  The revision floor, the partitions (default and minimum: the backup's) and the replication
+ *                 factor (default: the backup's). NULL for the defaults. Read during the call only.
+ * @param json     Receives a summary, as in distkv_client_backup. May be NULL.
+ * @return As distkv_verify_backup; DISTKV_INVALID_ARGUMENT also if the directory is in use or holds a node's
+ * data; DISTKV_STORAGE_FULL, DISTKV_FORKED. Thread-safe.
+ */
+distkv_error *distkv_restore(const char *path,
+                             const char *data_dir,
+                             const distkv_options *options,
+                             distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_restore, with the same arguments. Since API version 6.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_restore_async(const char *path,
+                                    const char *data_dir,
+                                    const distkv_options *options);
+
+/**
  * Creates a user without roles. Succeeds if it exists. Since API version 3.
  *
  * @param user    1 to 64 bytes of letters, digits and "-_.@:", NUL-terminated, like all names of users and roles.
@@ -2923,8 +3043,9 @@ distkv_error *distkv_future_get_answers(const distkv_future *future,
 
 /**
  * Takes the result of distkv_client_status_json_async, distkv_client_members_json_async,
- * distkv_client_ring_json_async, distkv_client_plan_json_async, distkv_client_access_list_json_async or
- * distkv_client_tune_async. Blocks until the future is complete.
+ * distkv_client_ring_json_async, distkv_client_plan_json_async, distkv_client_access_list_json_async,
+ * distkv_client_tune_async, distkv_client_backup_async, distkv_client_restore_async, distkv_restore_async or
+ * distkv_verify_backup_async. Blocks until the future is complete.
  *
  * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
  *             distkv_bytes_free.

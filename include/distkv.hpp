@@ -24,6 +24,7 @@
 #define DISTKV_HPP
 
 #include "distkv/access.hpp"
+#include "distkv/backup.hpp"
 #include "distkv/batch.hpp"
 #include "distkv/bytes.hpp"
 #include "distkv/client.hpp"

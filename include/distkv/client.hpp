@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "access.hpp"
+#include "backup.hpp"
 #include "batch.hpp"
 #include "bytes.hpp"
 #include "coordination.hpp"
@@ -31,10 +32,11 @@ namespace distkv {
 /// A client: the verbs, over a node in this process (node::client) or over the network. Keys have 1 byte to 16 KiB,
 /// values up to 8 MiB. A change is safe on a majority of the key's replicas when its call returns.
 /// The methods for users, roles and tokens are in access.hpp; transact, commit and increment in transaction.hpp;
-/// those for TTLs, leases, locks, elections and watches in coordination.hpp.
+/// those for TTLs, leases, locks, elections and watches in coordination.hpp; backup and restore in backup.hpp.
 class client : public detail::access_methods<client>,
                public detail::transaction_methods<client>,
-               public detail::coordination_methods<client> {
+               public detail::coordination_methods<client>,
+               public detail::backup_methods<client> {
 public:
     /// Connects to a cluster, and blocks until a member has answered. `endpoints` are members to ask, "HOST:PORT",
     /// several separated by commas. The timeout (default: 5 s) is also that of the client's calls.

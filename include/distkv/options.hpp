@@ -153,6 +153,26 @@ struct tuning {
     time_limit timeout = {};
 };
 
+/// The options of client::backup.
+struct backup_options {
+    /// The rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB.
+    std::optional<std::uint64_t> rate = {};
+    /// The timeout of each request.
+    time_limit timeout = {};
+};
+
+/// The options of client::restore and distkv::restore.
+struct restore_options {
+    /// New revisions and fencing tokens are higher than this, and always higher than those of the backup.
+    std::optional<std::uint64_t> revision_floor = {};
+    /// For a data directory: the partition count, at least the backup's. Default: the backup's.
+    std::optional<std::uint32_t> partitions = {};
+    /// For a data directory: the replication factor. Default: the backup's.
+    std::optional<std::uint32_t> replication_factor = {};
+    /// For a running cluster: the timeout of each request.
+    time_limit timeout = {};
+};
+
 } // namespace distkv
 
 #endif

@@ -140,6 +140,18 @@ public:
         }
         set(distkv_options_set_max_dead_fraction, tuning.max_dead_fraction);
     }
+    settings(const backup_options &options)
+    {
+        within(options.timeout);
+        set(distkv_options_set_backup_rate, options.rate);
+    }
+    settings(const restore_options &options)
+    {
+        within(options.timeout);
+        set(distkv_options_set_revision_floor, options.revision_floor);
+        set(distkv_options_set_partitions, options.partitions);
+        set(distkv_options_set_replication_factor, options.replication_factor);
+    }
     settings(const settings &) = delete;
     settings &operator=(const settings &) = delete;
     ~settings()

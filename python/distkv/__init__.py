@@ -20,6 +20,7 @@ from types import ModuleType
 
 from . import _deferred, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
 from ._access import AccessList, Grant, RoleInfo, UserInfo
+from ._backup import BackupInfo
 from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._errors import (
@@ -45,12 +46,28 @@ from ._errors import (
     WrongClusterError,
 )
 from ._map import Map
-from ._native import Check, Client, Event, Lease, Lock, Node, Scan, Transaction, Watch, __version__, connect, open
+from ._native import (
+    Check,
+    Client,
+    Event,
+    Lease,
+    Lock,
+    Node,
+    Scan,
+    Transaction,
+    Watch,
+    __version__,
+    connect,
+    open,
+    restore,
+    verify_backup,
+)
 from ._ring import Move, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, Ring, Tuning
 from ._status import Member, Status
 
 __all__ = [
     "AccessList",
+    "BackupInfo",
     "CancelledError",
     "Check",
     "Client",
@@ -100,6 +117,8 @@ __all__ = [
     "__version__",
     "connect",
     "open",
+    "restore",
+    "verify_backup",
 ]
 
 

@@ -13,6 +13,7 @@ from typing_extensions import Buffer
 from ._access import AccessList
 from ._aio_coordination import Lease as _AsyncLease
 from ._aio_coordination import Lock as _AsyncLock
+from ._backup import BackupInfo
 from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
@@ -40,8 +41,10 @@ __all__ = [
     "end_logs",
     "logs_draining",
     "open",
+    "restore",
     "run",
     "take_logs",
+    "verify_backup",
 ]
 
 _Bytes: TypeAlias = Buffer | str
@@ -67,6 +70,15 @@ CLIENT_SETTINGS: Final[list[tuple[str, str]]]
 
 def connect(endpoints: str, *, timeout: float = 5.0, **settings: Unpack[ClientSettings]) -> Client: ...
 def open(path: str | PathLike[str], **settings: Unpack[Settings]) -> Client: ...
+def restore(
+    path: str | PathLike[str],
+    data_dir: str | PathLike[str],
+    *,
+    partitions: int | None = None,
+    replication_factor: int | None = None,
+    revision_floor: int = 0,
+) -> BackupInfo: ...
+def verify_backup(path: str | PathLike[str]) -> BackupInfo: ...
 def close_all() -> None: ...
 def run(arguments: Sequence[str]) -> int: ...
 def take_logs(debug: bool) -> list[tuple[str, int, str]] | None: ...
@@ -83,6 +95,15 @@ class Awaited:
     def leave(self, node: Node) -> Future[None]: ...
     def metrics(self, node: Node) -> Future[str]: ...
     def departed(self, node: Node) -> Future[None]: ...
+    def restore(
+        self,
+        path: str | PathLike[str],
+        data_dir: str | PathLike[str],
+        partitions: int | None,
+        replication_factor: int | None,
+        revision_floor: int,
+    ) -> Future[BackupInfo]: ...
+    def verify_backup(self, path: str | PathLike[str]) -> Future[BackupInfo]: ...
 
 @final
 class Node:
@@ -269,6 +290,8 @@ class Client:
     def remove(self, node: str, *, force: bool = False, timeout: float | None = None) -> None: ...
     def transfer(self, partition: int, node: str, *, timeout: float | None = None) -> None: ...
     def finalize_upgrade(self, *, timeout: float | None = None) -> None: ...
+    def backup(self, path: str | PathLike[str], *, rate: int | None = None, timeout: float | None = None) -> BackupInfo: ...
+    def restore(self, path: str | PathLike[str], *, revision_floor: int = 0, timeout: float | None = None) -> BackupInfo: ...
     def tune(
         self,
         *,

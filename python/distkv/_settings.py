@@ -35,6 +35,9 @@ class Settings(_TlsSettings, total=False):
     disk_reserve: int | None
     snapshot_rate: int | None
     compaction_rate: int | None
+    scrub_rate: int | None
+    scrub_interval: float | None
+    rebuild: bool | None
     heartbeat_interval: float | None
     election_timeout: float | None
     bootstrap_expect: int | None

@@ -37,6 +37,8 @@ import distkv
 
 from . import _native
 from ._aio_access import AccessMethods as _AccessMethods
+from ._aio_backup import BackupMethods as _BackupMethods
+from ._aio_backup import restore, verify_backup
 from ._aio_coordination import CoordinationMethods as _CoordinationMethods
 from ._aio_coordination import Lease, Lock, Watch
 from ._aio_scan import Scan
@@ -48,7 +50,7 @@ from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
 from ._status import Member, Status
 
-__all__ = ["Client", "Lease", "Lock", "Node", "Scan", "Transaction", "Watch", "connect", "open"]
+__all__ = ["Client", "Lease", "Lock", "Node", "Scan", "Transaction", "Watch", "connect", "open", "restore", "verify_backup"]
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -61,7 +63,7 @@ if TYPE_CHECKING:
     _Change: TypeAlias = tuple[Literal["put"], _Bytes, _Bytes] | tuple[Literal["delete"], _Bytes]
 
 
-class Client(_AccessMethods, _CoordinationMethods, _TransactionMethods):
+class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionMethods):
     """A handle with the verbs, each to be awaited; `connect`, `open` and `Node.client` make them, and `Client`
     makes one of any `distkv.Client`, which both then use. See `distkv.Client` for what each verb does."""
 

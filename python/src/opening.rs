@@ -75,7 +75,7 @@ fn own(py: Python<'_>, node: api::Node) -> PyResult<Client> {
 /// kept until that is done.
 #[pyclass(frozen, module = "distkv._native")]
 #[derive(Default)]
-pub struct Awaited(Bridges);
+pub struct Awaited(pub Bridges);
 
 #[pymethods]
 impl Awaited {

@@ -110,8 +110,8 @@ fn extract(setting: &Setting, given: &Bound<'_, PyAny>) -> PyResult<SettingValue
     })
 }
 
-/// A directory argument. Converting it runs `__fspath__`, before the guard of the function that receives it.
-pub struct DataDir(PathBuf);
+/// A path argument. Converting it runs `__fspath__`, before the guard of the function that receives it.
+pub struct DataDir(pub PathBuf);
 
 impl FromPyObject<'_, '_> for DataDir {
     type Error = PyErr;

@@ -68,6 +68,8 @@ pub mod election;
 
 pub mod administration;
 
+pub mod backup;
+
 pub mod access;
 
 pub mod future;

@@ -12,9 +12,9 @@ use kvcore::api::{
 use crate::error::distkv_error;
 use crate::{bytes, guard, handles};
 
-/// Options for a node, a client, a call, a scan, a watch or cluster tuning. Functions copy the options that they
-/// are given, so the caller may change, reuse or free them afterwards. A function ignores settings that do not
-/// apply to it, except that a write rejects a TTL, lease or fence that it cannot apply.
+/// Options for a node, a client, a call, a scan, a watch, a backup, a restore or cluster tuning. Functions copy
+/// the options that they are given, so the caller may change, reuse or free them afterwards. A function ignores
+/// settings that do not apply to it, except that a write rejects a TTL, lease or fence that it cannot apply.
 #[derive(Default)]
 pub struct distkv_options {
     pub(crate) settings: Settings,
@@ -26,6 +26,8 @@ pub struct distkv_options {
     pub(crate) lease: Option<LeaseId>,
     /// A fence that could not be copied is kept as an error, so that no write goes ahead without it.
     pub(crate) fence: Option<Result<Fence>>,
+    pub(crate) backup_rate: Option<u64>,
+    pub(crate) revision_floor: u64,
     timeout: Option<Duration>,
 }
 

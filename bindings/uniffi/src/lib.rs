@@ -13,6 +13,7 @@
 
 mod access;
 mod administration;
+mod backup;
 mod call;
 mod client;
 mod direct;

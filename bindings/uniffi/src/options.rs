@@ -71,6 +71,15 @@ pub struct NodeOptions {
     /// The feature level of a new cluster.
     #[uniffi(default = None)]
     pub feature_level: Option<i64>,
+    /// The rate limit of the background check of stored data, in bytes per second; 0 disables it. None: 4 MiB.
+    #[uniffi(default = None)]
+    pub scrub_rate: Option<i64>,
+    /// The time between two background checks of stored data. None: a day.
+    #[uniffi(default = None)]
+    pub scrub_interval_ms: Option<i64>,
+    /// If the data directory is corrupt, set its files aside and rejoin under a new id. Needs addresses to join.
+    #[uniffi(default = false)]
+    pub rebuild: bool,
     /// Any node option by name. Overrides the fields above; new options need no field.
     pub settings: HashMap<String, String>,
 }
@@ -99,10 +108,13 @@ impl NodeOptions {
         settings.set_some("disk_reserve", self.disk_reserve)?;
         settings.set_some("snapshot_rate", self.snapshot_rate)?;
         settings.set_some("compaction_rate", self.compaction_rate)?;
+        settings.set_some("scrub_rate", self.scrub_rate)?;
+        settings.set("rebuild", self.rebuild)?;
         for (name, ms) in [
             ("start_timeout", self.start_timeout_ms),
             ("heartbeat_interval", self.heartbeat_interval_ms),
             ("election_timeout", self.election_timeout_ms),
+            ("scrub_interval", self.scrub_interval_ms),
         ] {
             settings.set_some(name, ms.map(|ms| time(name, ms)).transpose()?)?;
         }

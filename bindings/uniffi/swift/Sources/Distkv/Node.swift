@@ -51,6 +51,10 @@ public final class Node: Sendable {
     ///   - bootstrapExpect: create a cluster once this many nodes are up, every address to join answers, and none
     ///     belongs to a cluster. Give all nodes the same value and addresses.
     ///   - featureLevel: the feature level of a new cluster; a lower one lets older versions join.
+    ///   - scrubRate: the rate limit of the background check of stored data, in bytes per second; 0 disables it.
+    ///     `nil`: 4 MiB.
+    ///   - scrubInterval: the time between two background checks of stored data. `nil`: a day.
+    ///   - rebuild: if `dataDir` is corrupt, set its files aside and rejoin under a new id. Needs `join`.
     ///   - settings: any node option by its name in the config file, as in `["memory_limit": "64MiB"]`. Durations are
     ///     in seconds. Overrides the other parameters.
     public static func start(
@@ -74,6 +78,9 @@ public final class Node: Sendable {
         electionTimeout: Duration? = nil,
         bootstrapExpect: Int? = nil,
         featureLevel: Int? = nil,
+        scrubRate: Int? = nil,
+        scrubInterval: Duration? = nil,
+        rebuild: Bool = false,
         settings: [String: String] = [:]
     ) async throws -> Node {
         let options = NodeOptions(
@@ -84,7 +91,8 @@ public final class Node: Sendable {
             diskReserve: diskReserve.map(Int64.init), snapshotRate: snapshotRate.map(Int64.init),
             compactionRate: compactionRate.map(Int64.init), heartbeatIntervalMs: heartbeatInterval?.milliseconds,
             electionTimeoutMs: electionTimeout?.milliseconds, bootstrapExpect: bootstrapExpect.map(Int64.init),
-            featureLevel: featureLevel.map(Int64.init), settings: settings)
+            featureLevel: featureLevel.map(Int64.init), scrubRate: scrubRate.map(Int64.init),
+            scrubIntervalMs: scrubInterval?.milliseconds, rebuild: rebuild, settings: settings)
         return Node(try await call { try await NodeHandle.start(options: options, cancel: $0) })
     }
 

@@ -29,7 +29,7 @@ public class Client internal constructor(
     public val timeout: Duration = TIMEOUT,
     /** The node that it was made from: it is to be closed with the JVM, and so must not be collected before. */
     @Suppress("unused") private val node: Node? = null,
-) : Coordination(), AutoCloseable {
+) : Backups(), AutoCloseable {
     private val direct = Direct(handle)
 
     /** The value of a key; `null` if it is absent. */

@@ -82,6 +82,10 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
          * 10 s. `null`: 1 s.
          * @param settings any node option by its name in the config file, as in `"memory_limit" to "64MiB"`. Durations
          * are in seconds. Overrides the other parameters.
+         * @param scrubRate the rate limit of the background check of stored data, in bytes per second; 0 disables it.
+         * `null`: 4 MiB.
+         * @param scrubInterval the time between two background checks of stored data. `null`: a day.
+         * @param rebuild if [dataDir] is corrupt, set its files aside and rejoin under a new id. Needs [join].
          */
         public suspend fun start(
             dataDir: String? = null,
@@ -105,6 +109,9 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
             bootstrapExpect: Int? = null,
             featureLevel: Int? = null,
             settings: Map<String, String> = emptyMap(),
+            scrubRate: Long? = null,
+            scrubInterval: Duration? = null,
+            rebuild: Boolean = false,
         ): Node {
             val options = NodeOptions(
                 dataDir = dataDir,
@@ -127,6 +134,9 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 electionTimeoutMs = electionTimeout?.milliseconds(),
                 bootstrapExpect = bootstrapExpect?.toLong(),
                 featureLevel = featureLevel?.toLong(),
+                scrubRate = scrubRate,
+                scrubIntervalMs = scrubInterval?.milliseconds(),
+                rebuild = rebuild,
                 settings = settings,
             )
             LogForwarder.start()

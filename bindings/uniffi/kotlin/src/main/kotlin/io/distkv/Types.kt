@@ -25,6 +25,9 @@ public typealias Newcomer = io.distkv.ffi.Newcomer
 /** How eagerly a cluster moves replicas. */
 public typealias Tuning = io.distkv.ffi.Tuning
 
+/** A summary of a complete backup. */
+public typealias BackupInfo = io.distkv.ffi.BackupInfo
+
 /** What a grant allows: `READ`, `WRITE` or `READ_WRITE`. */
 public typealias Permission = io.distkv.ffi.Permission
 

@@ -1,0 +1,239 @@
+//! Exports for backup, verification and restore.
+#![allow(unsafe_code, reason = "exports are `no_mangle`")]
+
+use std::ffi::c_char;
+use std::ptr;
+
+use kvcore::api::{self, BackupInfo, BackupOptions, Op, RestoreOptions, Result};
+
+use crate::administration::write;
+use crate::bytes::distkv_bytes;
+use crate::client::distkv_client;
+use crate::error::distkv_error;
+use crate::future::distkv_future;
+use crate::handles::Out;
+use crate::options::{distkv_options, set};
+use crate::{bytes, guard, handles};
+
+/// Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_backup_rate(
+    options: *mut distkv_options,
+    bytes_per_second: u64,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.backup_rate = Some(bytes_per_second);
+        Ok(())
+    })
+}
+
+/// Restore: new revisions and fencing tokens are higher than this, and always higher than those of the backup.
+/// Default: 0. Since API version 6.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_revision_floor(
+    options: *mut distkv_options,
+    revision: u64,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.revision_floor = revision;
+        Ok(())
+    })
+}
+
+/// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the
+/// start. Leased keys, locks and elections are left out. The file gets its name only when it is complete and
+/// synced. Since API version 6.
+///
+/// @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
+/// @param options The backup rate and the timeout of each request, NULL for the defaults. Read during the call
+///                only.
+/// @param json    Receives a summary, a JSON object {"format", "cluster", "created_ms", "partitions",
+///                "replication_factor", "revision", "salvaged", "keys", "bytes", "omitted", "users",
+///                "file_bytes"} to which later versions may add fields, in UTF-8 and not NUL-terminated; NULL on
+///                failure. Free it with distkv_bytes_free. May be NULL.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (the file cannot be created, is being written, or exists and is not
+/// a backup), DISTKV_PERMISSION_DENIED (the caller is not an administrator), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT,
+/// DISTKV_STORAGE_FULL, DISTKV_UNSUPPORTED (a node runs an older version), DISTKV_CLOSED, DISTKV_FORKED,
+/// DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_backup(
+    client: *const distkv_client,
+    path: *const c_char,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    wait(json, &|| backup(client, path, options))
+}
+
+/// Asynchronous form of distkv_client_backup, with the same arguments. Since API version 6.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_backup_async(
+    client: *const distkv_client,
+    path: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    begin(&|| backup(client, path, options))
+}
+
+/// Reads a backup file completely and checks it. Needs no node. Since API version 6.
+///
+/// @param path The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
+/// @param json Receives a summary, as in distkv_client_backup. May be NULL.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (the file cannot be opened or is not a backup), DISTKV_CORRUPTION
+/// (it is truncated or corrupt), DISTKV_UNSUPPORTED (it has a newer format), DISTKV_WOULD_DEADLOCK,
+/// DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_verify_backup(
+    path: *const c_char,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    wait(json, &|| verify(path))
+}
+
+/// Asynchronous form of distkv_verify_backup, with the same arguments. Since API version 6.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_verify_backup_async(path: *const c_char) -> *mut distkv_future {
+    begin(&|| verify(path))
+}
+
+/// Restores a backup file into a running cluster that has never been written to. The cluster may be in memory.
+/// The file is verified first. Other calls fail with DISTKV_UNAVAILABLE until the restore is complete; after an
+/// interruption, call this again. Since API version 6.
+///
+/// @param path    The backup file, on this machine. NUL-terminated; need not be UTF-8. Borrowed for the call.
+/// @param options The revision floor and the timeout of each request, NULL for the defaults. Read during the
+///                call only.
+/// @param json    Receives a summary, as in distkv_client_backup. May be NULL.
+/// @return As distkv_verify_backup and distkv_client_put; DISTKV_INVALID_ARGUMENT also if the cluster has been
+/// written to or has fewer partitions than the backup; DISTKV_PERMISSION_DENIED unless the caller is an
+/// administrator; DISTKV_UNSUPPORTED below feature level 5. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_restore(
+    client: *const distkv_client,
+    path: *const c_char,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    wait(json, &|| restore_cluster(client, path, options))
+}
+
+/// Asynchronous form of distkv_client_restore, with the same arguments. Since API version 6.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_restore_async(
+    client: *const distkv_client,
+    path: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    begin(&|| restore_cluster(client, path, options))
+}
+
+/// Restores a backup file into a data directory. A node started on it is the first of a new cluster, which
+/// others join. On failure or cancellation, what was written is removed. Since API version 6.
+///
+/// @param path     The backup file. NUL-terminated; need not be UTF-8. Borrowed for the call.
+/// @param data_dir The directory to create. NUL-terminated; need not be UTF-8. Borrowed for the call.
+/// @param options  The revision floor, the partitions (default and minimum: the backup's) and the replication
+///                 factor (default: the backup's). NULL for the defaults. Read during the call only.
+/// @param json     Receives a summary, as in distkv_client_backup. May be NULL.
+/// @return As distkv_verify_backup; DISTKV_INVALID_ARGUMENT also if the directory is in use or holds a node's
+/// data; DISTKV_STORAGE_FULL, DISTKV_FORKED. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_restore(
+    path: *const c_char,
+    data_dir: *const c_char,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    wait(json, &|| restore_directory(path, data_dir, options))
+}
+
+/// Asynchronous form of distkv_restore, with the same arguments. Since API version 6.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_restore_async(
+    path: *const c_char,
+    data_dir: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    begin(&|| restore_directory(path, data_dir, options))
+}
+
+/// Starts an operation. A trait object, so that all exports share one copy of the generic code.
+type Start<'a> = &'a dyn Fn() -> Result<Op<BackupInfo>>;
+
+#[inline(never)]
+fn wait(json: *mut *mut distkv_bytes, start: Start<'_>) -> *mut distkv_error {
+    guard::call(|| {
+        let wanted = !json.is_null();
+        let out = Out::optional(json, ptr::null_mut());
+        let info = guard::wait(start)?;
+        if wanted {
+            out.set(handles::give(distkv_bytes::new(write(info)?)));
+        }
+        Ok(())
+    })
+}
+
+#[inline(never)]
+fn begin(start: Start<'_>) -> *mut distkv_future {
+    distkv_future::begin(start, write)
+}
+
+fn backup(
+    client: *const distkv_client,
+    path: *const c_char,
+    options: *const distkv_options,
+) -> Result<Op<BackupInfo>> {
+    let client = distkv_client::get(client)?;
+    let mut backup = BackupOptions::default();
+    backup.timeout = distkv_options::for_call(options).timeout;
+    if let Some(rate) = handles::look_if_any(options, |options| options?.backup_rate) {
+        backup.rate = rate;
+    }
+    Ok(client.backup(bytes::path(path, "path")?, backup))
+}
+
+fn verify(path: *const c_char) -> Result<Op<BackupInfo>> {
+    Ok(api::verify_backup(bytes::path(path, "path")?, None))
+}
+
+fn restore_cluster(
+    client: *const distkv_client,
+    path: *const c_char,
+    options: *const distkv_options,
+) -> Result<Op<BackupInfo>> {
+    let client = distkv_client::get(client)?;
+    let mut restore = restore_options(options);
+    restore.timeout = distkv_options::for_call(options).timeout;
+    Ok(client.restore(bytes::path(path, "path")?, restore))
+}
+
+fn restore_directory(
+    path: *const c_char,
+    data_dir: *const c_char,
+    options: *const distkv_options,
+) -> Result<Op<BackupInfo>> {
+    let node = distkv_options::for_node(options)?;
+    let mut restore = restore_options(options);
+    restore.partitions = node.config.founding.partitions;
+    restore.replication_factor = node.config.founding.replication_factor;
+    Ok(api::restore(bytes::path(path, "path")?, bytes::path(data_dir, "data_dir")?, restore))
+}
+
+fn restore_options(options: *const distkv_options) -> RestoreOptions {
+    let mut restore = RestoreOptions::default();
+    restore.revision_floor =
+        handles::look_if_any(options, |options| options.map_or(0, |it| it.revision_floor));
+    restore
+}

@@ -1,0 +1,111 @@
+//! Backup, verification and restore.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use kvcore::api::{self, BackupOptions, RestoreOptions};
+
+use crate::call::{Cancel, call_unless_cancelled};
+use crate::client::ClientHandle;
+use crate::error::CallError;
+use crate::number::{given, given_if_any, time_if_any};
+use crate::record::record;
+
+record! {
+    /// A summary of a complete backup.
+    pub struct BackupInfo from api::BackupInfo {
+        /// The version of the file format.
+        pub format: i64,
+        /// The id of the source cluster, in hexadecimal.
+        pub cluster: String,
+        /// When the backup was taken, in Unix milliseconds.
+        pub created_ms: i64,
+        /// The partition count of the source cluster.
+        pub partitions: i64,
+        /// The replication factor of the source cluster.
+        pub replication_factor: i64,
+        /// An upper bound of the revisions and fencing tokens that the source cluster had issued.
+        pub revision: i64,
+        /// Whether the backup was salvaged from stopped nodes, and so may be incomplete.
+        pub salvaged: bool,
+        /// The number of keys.
+        pub keys: i64,
+        /// Bytes of keys and values, uncompressed.
+        pub bytes: i64,
+        /// The number of leased keys, locks and elections that were left out.
+        pub omitted: i64,
+        /// The number of users, without `root`.
+        pub users: i64,
+        /// The size of the backup file.
+        pub file_bytes: i64,
+    }
+}
+
+#[uniffi::export]
+impl ClientHandle {
+    /// Writes a backup of the whole cluster to a file. The rate is in bytes per second; none selects the default.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn backup(
+        &self,
+        path: String,
+        rate: Option<i64>,
+        timeout_ms: Option<i64>,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<BackupInfo, CallError> {
+        let start = || {
+            let mut options = BackupOptions::default();
+            options.rate = given_if_any("rate", rate)?.unwrap_or(options.rate);
+            options.timeout = time_if_any("timeout", timeout_ms)?;
+            Ok(self.client.backup(PathBuf::from(path), options))
+        };
+        Ok(call_unless_cancelled(cancel, start).await?.into())
+    }
+
+    /// Restores a backup file into this cluster, which must never have been written to.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn restore(
+        &self,
+        path: String,
+        revision_floor: i64,
+        timeout_ms: Option<i64>,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<BackupInfo, CallError> {
+        let start = || {
+            let mut options = RestoreOptions::default();
+            options.revision_floor = given("revision_floor", revision_floor)?;
+            options.timeout = time_if_any("timeout", timeout_ms)?;
+            Ok(self.client.restore(path.into(), options))
+        };
+        Ok(call_unless_cancelled(cancel, start).await?.into())
+    }
+}
+
+/// Restores a backup file into a data directory, for the first node of a new cluster.
+#[uniffi::export(default(cancel = None))]
+pub async fn restore_directory(
+    path: String,
+    data_dir: String,
+    partitions: Option<i64>,
+    replication_factor: Option<i64>,
+    revision_floor: i64,
+    cancel: Option<Arc<Cancel>>,
+) -> Result<BackupInfo, CallError> {
+    let start = || {
+        let mut options = RestoreOptions::default();
+        options.partitions = given_if_any("partitions", partitions)?;
+        options.replication_factor = given_if_any("replication_factor", replication_factor)?;
+        options.revision_floor = given("revision_floor", revision_floor)?;
+        Ok(api::restore(PathBuf::from(path), data_dir.into(), options))
+    };
+    Ok(call_unless_cancelled(cancel, start).await?.into())
+}
+
+/// Reads a backup file completely and checks it.
+#[uniffi::export(default(cancel = None))]
+pub async fn verify_backup_file(
+    path: String,
+    cancel: Option<Arc<Cancel>>,
+) -> Result<BackupInfo, CallError> {
+    let start = || Ok(api::verify_backup(PathBuf::from(path), None));
+    Ok(call_unless_cancelled(cancel, start).await?.into())
+}

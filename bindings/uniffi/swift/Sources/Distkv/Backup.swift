@@ -1,0 +1,104 @@
+internal import DistkvFFI
+
+/// A summary of a complete backup.
+public struct BackupInfo: Sendable, Hashable {
+    /// The version of the file format.
+    public let format: Int
+    /// The id of the source cluster, in hexadecimal.
+    public let cluster: String
+    /// When the backup was taken, in Unix milliseconds.
+    public let createdMs: Int
+    /// The partition count of the source cluster.
+    public let partitions: Int
+    /// The replication factor of the source cluster.
+    public let replicationFactor: Int
+    /// An upper bound of the revisions and fencing tokens that the source cluster had issued.
+    public let revision: Int
+    /// Whether the backup was salvaged from stopped nodes, and so may be incomplete.
+    public let salvaged: Bool
+    /// The number of keys.
+    public let keys: Int
+    /// Bytes of keys and values, uncompressed.
+    public let bytes: Int
+    /// The number of leased keys, locks and elections that were left out.
+    public let omitted: Int
+    /// The number of users, without `root`.
+    public let users: Int
+    /// The size of the backup file.
+    public let fileBytes: Int
+
+    init(_ info: DistkvFFI.BackupInfo) {
+        format = Int(info.format)
+        cluster = info.cluster
+        createdMs = Int(info.createdMs)
+        partitions = Int(info.partitions)
+        replicationFactor = Int(info.replicationFactor)
+        revision = Int(info.revision)
+        salvaged = info.salvaged
+        keys = Int(info.keys)
+        bytes = Int(info.bytes)
+        omitted = Int(info.omitted)
+        users = Int(info.users)
+        fileBytes = Int(info.fileBytes)
+    }
+}
+
+extension Client {
+    /// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the
+    /// start. Leased keys, locks and elections are left out. The file gets its name only when it is complete and
+    /// synced. For administrators only.
+    ///
+    /// `rate` is the limit in uncompressed bytes per second: 0 for none, `nil` for 100 MiB. `timeout` applies to each
+    /// request, not to the whole backup.
+    @discardableResult
+    public func backup(_ path: String, rate: Int? = nil, timeout: Duration? = nil) async throws -> BackupInfo {
+        let limit: Int64? = rate.map(Int64.init)
+        let timeoutMs = timeout?.milliseconds
+        let info = try await call { cancel in
+            try await self.handle.backup(path: path, rate: limit, timeoutMs: timeoutMs, cancel: cancel)
+        }
+        return BackupInfo(info)
+    }
+
+    /// Restores a backup file into this cluster, which must never have been written to. It may be in memory. Other
+    /// calls throw `unavailable` until the restore is complete; after an interruption, call this again. For
+    /// administrators only.
+    ///
+    /// New revisions and fencing tokens are higher than `revisionFloor`, and always higher than the backup's.
+    /// `timeout` applies to each request, not to the whole restore.
+    @discardableResult
+    public func restore(_ path: String, revisionFloor: Int = 0, timeout: Duration? = nil) async throws -> BackupInfo {
+        let timeoutMs = timeout?.milliseconds
+        let info = try await call { cancel in
+            try await self.handle.restore(
+                path: path, revisionFloor: Int64(revisionFloor), timeoutMs: timeoutMs, cancel: cancel)
+        }
+        return BackupInfo(info)
+    }
+}
+
+/// Restores a backup file into a data directory. A node started on it is the first of a new cluster, which others join.
+/// On failure or cancellation, what was written is removed.
+///
+/// `partitions` and `replicationFactor` default to the backup's; there cannot be fewer partitions. New revisions and
+/// fencing tokens are higher than `revisionFloor`, and always higher than the backup's.
+@discardableResult
+public func restore(
+    _ path: String, dataDir: String, partitions: Int? = nil, replicationFactor: Int? = nil, revisionFloor: Int = 0
+) async throws -> BackupInfo {
+    let count: Int64? = partitions.map(Int64.init)
+    let factor: Int64? = replicationFactor.map(Int64.init)
+    let info = try await call { cancel in
+        try await DistkvFFI.restoreDirectory(
+            path: path, dataDir: dataDir, partitions: count, replicationFactor: factor,
+            revisionFloor: Int64(revisionFloor), cancel: cancel)
+    }
+    return BackupInfo(info)
+}
+
+/// Reads a backup file completely and checks it. Throws `corruption` if it is truncated or corrupt.
+@discardableResult
+public func verifyBackup(_ path: String) async throws -> BackupInfo {
+    let info = try await call { cancel in try await DistkvFFI.verifyBackupFile(path: path, cancel: cancel) }
+    return BackupInfo(info)
+}
