@@ -12,6 +12,7 @@
 
 mod abi;
 mod arguments;
+mod backup;
 mod config;
 mod disk;
 mod input;
@@ -23,6 +24,7 @@ mod settings;
 mod wire;
 
 pub use abi::abi;
+pub use backup::backup;
 pub use config::config;
 pub use input::Input;
 pub use keys::keys;

@@ -60,6 +60,11 @@ fn abi() {
 }
 
 #[test]
+fn backup() {
+    briefly("backup", fuzz::backup, 8000);
+}
+
+#[test]
 fn config() {
     briefly("config", fuzz::config, 20_000);
 }
