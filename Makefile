@@ -40,7 +40,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-regression bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-regression bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -227,6 +227,8 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant DroppedEvent
 	$(SIM) --seeds 200 --plant EarlyExpiry
 	$(SIM) --seeds 200 --plant UncheckedFence
+	$(SIM) --seeds 200 --plant UnconfirmedCut
+	$(SIM) --seeds 200 --plant UnresolvedCut
 	$(SIM) --seeds 200 --plant WrongIdentity --quiet
 
 PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
@@ -303,7 +305,7 @@ sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n repl
 	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
-fuzz: TARGET ?= abi config keys log records wire
+fuzz: TARGET ?= abi backup config keys log records wire
 fuzz: setup ## fuzz untrusted input and on-disk formats: MINUTES=n per target, TARGET=name for one target
 	scripts/fuzz.sh $(MINUTES) $(TARGET)
 
@@ -368,6 +370,10 @@ bench-transactions: $(BINARY) ## compare two-key transactions with etcd's (ETCD_
 bench-coordination: PARTS ?= latency handover fanout idle expiry
 bench-coordination: $(BINARY) ## compare watches and locks with etcd's, and measure idle watches and mass expiry (8 minutes): PARTS="latency handover fanout idle expiry"
 	ulimit -n hard; $(COMPARE) $(addprefix --coordination=,$(PARTS)) --seconds 3 --warm-up 0.5 --rounds 3
+
+bench-backup: SIZES ?= 500MiB 5GiB
+bench-backup: $(BINARY) ## check the targets of backup and restore; needs about 6 times the largest size on disk: SIZES="500MiB 5GiB"
+	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) backup -- $(SIZES)
 
 bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))

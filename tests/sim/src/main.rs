@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 #![allow(clippy::indexing_slicing, clippy::print_stdout, missing_docs)]
 
+mod backups;
 mod checks;
 mod clients;
 mod coordination;

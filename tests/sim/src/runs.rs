@@ -96,6 +96,7 @@ struct Sum {
     faults: BTreeMap<String, u64>,
     transactions: BTreeMap<String, u64>,
     coordination: BTreeMap<String, u64>,
+    backups: BTreeMap<String, u64>,
     failed: BTreeSet<u64>,
     /// The hashes of all stories.
     traces: BTreeMap<u64, String>,
@@ -119,6 +120,9 @@ impl Sum {
                 }
                 for (what, count) in told.coordination {
                     *self.coordination.entry(what).or_default() += count;
+                }
+                for (what, count) in told.backups {
+                    *self.backups.entry(what).or_default() += count;
                 }
                 told.violation
             }
@@ -193,6 +197,7 @@ impl std::fmt::Display for Sum {
             ("faults", &self.faults),
             ("transactions", &self.transactions),
             ("coordination", &self.coordination),
+            ("backups", &self.backups),
         ] {
             let counts = counts.iter().map(|(kind, count)| format!("{kind} {count}"));
             writeln!(f, "{title}: {}", counts.collect::<Vec<_>>().join(", "))?;

@@ -9,6 +9,7 @@ use kvcore::api::{CallOptions, Client};
 use serde::{Deserialize, Serialize};
 
 use crate::Options;
+use crate::backups::{self, Backups};
 use crate::clients::{Callers, Seen, connect, keys, number};
 use crate::coordination::Coordination;
 use crate::faults::Trouble;
@@ -24,7 +25,7 @@ const RECOVERY: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(100);
 const CALLERS: u64 = 6;
 /// Hosts that there may be nodes on.
-const HOSTS: usize = 7;
+pub const HOSTS: usize = 7;
 
 /// What one seed came to.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,13 +43,15 @@ pub struct Told {
     pub transactions: BTreeMap<String, u64>,
     /// What the coordination workloads did.
     pub coordination: BTreeMap<String, u64>,
+    /// Backups by outcome, and restores.
+    pub backups: BTreeMap<String, u64>,
     /// What was wrong.
     pub violation: Option<String>,
 }
 
 /// Tells the story of that seed.
 pub fn tell(seed: u64, options: &Options) -> Told {
-    machine::begin(seed, HOSTS + 1);
+    machine::begin(seed, backups::HOST + 1);
     if options.steps.is_some() {
         machine::keep_steps();
     }
@@ -76,18 +79,26 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let callers = Callers::start(CALLERS, &endpoints, seed);
     let mut transactions = Transactions::new(&endpoints, seed);
     transactions.start();
+    let mut backups =
+        Backups::start(&seats, client.clone(), transactions.bank(), seed, !options.quiet);
     let mut trouble = Trouble::new(seed, client.clone());
     match options.quiet {
         true => thread::sleep(TROUBLE),
-        false => trouble.make(&mut seats, TROUBLE),
+        false => {
+            trouble.make(&mut seats, TROUBLE);
+            backups.kill_one(&mut seats);
+        }
     }
     trouble.end(&mut seats);
     transactions.stop();
+    backups.stop();
     told.faults.clone_from(&trouble.counts);
     let recovered = wait(RECOVERY, || {
         trouble.end(&mut seats);
         whole(&seats, &client)
     });
+    // Before the checks of progress: a backup may pause writes for longer than they allow.
+    let backed_up = backups.join();
     let recovered = recovered.and_then(|()| {
         transactions.check_locks(&seats, &client)?;
         if options.quiet {
@@ -102,6 +113,7 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
         })?;
         wait(transactions::LIMIT, || transactions.progressed())
     });
+    let recovered = recovered.and_then(|()| backups.check_after_healing());
     let recovered = recovered.and_then(|()| coordination.await_progress());
     transactions.stop();
     coordination.stop();
@@ -109,11 +121,13 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let recovered = recovered.and_then(|()| transactions.check_locks(&seats, &client));
     transactions.join();
     told.transactions = transactions.counts();
+    told.backups = backups.counts();
     let mut seen = callers.end();
     told.operations = seen.len();
     trouble.complaint.map_or(Ok(()), Err)?;
     // What was seen says more than that something is still amiss.
     checks::linearizable(&seen)?;
+    backed_up?;
     recovered?;
 
     let coordinated = coordination.check(&client);
@@ -123,6 +137,10 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let last = look_again(&client, &mut seen)?;
     checks::linearizable(&seen)?;
     checks::once(&seen, &last)?;
+    // Only in some seeds, because waiting for views to expire prolongs the run.
+    if seed % 8 == 1 {
+        backups::check_views_released(&seats)?;
+    }
     let members: Vec<HostId> = seats.iter().filter(|seat| seat.taken).map(Seat::host).collect();
     seats.iter().filter(|seat| seat.taken).for_each(Seat::close);
     wait(RECOVERY, || match seats.iter().all(Seat::is_down) {
@@ -131,6 +149,9 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     })?;
     told.identified = checks::identities(&members)?;
     told.compared = checks::identical(&members)?;
+    let highest = last.iter().max().unwrap() + 1;
+    backups.check_restore(seed.is_multiple_of(2), highest)?;
+    told.backups = backups.counts();
     Ok(())
 }
 

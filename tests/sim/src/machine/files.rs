@@ -396,6 +396,27 @@ unsafe extern "C" fn fallocate64(
 }
 
 #[unsafe(no_mangle)]
+unsafe extern "C" fn ftruncate64(descriptor: c_int, length: off64_t) -> c_int {
+    if !is_ours(descriptor) {
+        return unsafe { real!("ftruncate64": fn(c_int, off64_t) -> c_int)(descriptor, length) };
+    }
+    assert_eq!(length, 0, "a simulated file can only be truncated to nothing");
+    answer(with(|machine| {
+        let (host, node) = node_at(machine, descriptor)?;
+        machine.disks[host].empty(node).map(|()| 0)
+    })) as c_int
+}
+
+/// Simulated files have no permissions. The real call would change those of `/dev/null`.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn fchmod(descriptor: c_int, mode: mode_t) -> c_int {
+    match is_ours(descriptor) {
+        true => 0,
+        false => unsafe { real!("fchmod": fn(c_int, mode_t) -> c_int)(descriptor, mode) },
+    }
+}
+
+#[unsafe(no_mangle)]
 unsafe extern "C" fn flock(descriptor: c_int, operation: c_int) -> c_int {
     if !is_ours(descriptor) {
         return unsafe { real!("flock": fn(c_int, c_int) -> c_int)(descriptor, operation) };

@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::disk::{Disk, Faults};
-use super::network::Link;
+use super::network::{AddedDelay, Link};
 use super::{HostId, Machine, Time, with};
 
 /// 2026-01-01 UTC.
@@ -138,6 +138,16 @@ pub fn resume(host: HostId) {
 /// Says how the way from one host to another is.
 pub fn link(from: HostId, to: HostId, link: Link) {
     with(|machine| machine.network.set_link(from, to, link));
+}
+
+/// Adds a delay to what one host sends to another during a period, besides any fault of that link. It replaces the last
+/// such delay.
+pub fn delay_link(from: HostId, to: HostId, delay: Duration, during: Range<Duration>) {
+    let nanos = |time: Duration| time.as_nanos() as Time;
+    let during = nanos(during.start)..nanos(during.end);
+    with(|machine| {
+        machine.network.added = Some(AddedDelay { from, to, delay: nanos(delay), during })
+    });
 }
 
 /// Says how the disk of a host misbehaves.

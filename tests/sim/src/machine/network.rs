@@ -47,6 +47,14 @@ impl Default for Link {
     }
 }
 
+/// A temporary delay on top of that of a link.
+pub(super) struct AddedDelay {
+    pub(super) from: HostId,
+    pub(super) to: HostId,
+    pub(super) delay: Time,
+    pub(super) during: Range<Time>,
+}
+
 /// One end of a connection, or where connections are taken.
 #[derive(Default)]
 pub(super) struct Socket {
@@ -109,6 +117,7 @@ enum Packet {
 pub(super) struct Network {
     flows: BTreeMap<u64, Flow>,
     links: BTreeMap<(HostId, HostId), Link>,
+    pub(super) added: Option<AddedDelay>,
     ports: u16,
 }
 
@@ -152,7 +161,10 @@ impl Machine {
 
     fn delay(&mut self, from: HostId, to: HostId) -> Time {
         let delay = self.network.link(from, to).delay;
-        self.draw(&delay)
+        let added = self.network.added.as_ref();
+        let added =
+            added.filter(|it| (it.from, it.to) == (from, to) && it.during.contains(&self.now));
+        added.map_or(0, |added| added.delay) + self.draw(&delay)
     }
 
     fn own_address(&mut self, host: HostId) -> SocketAddrV4 {

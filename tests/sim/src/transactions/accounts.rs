@@ -31,7 +31,7 @@ impl Accounts {
     }
 
     /// Checks the invariant on the values of all accounts.
-    fn check_total(self, values: &Values) -> Result<(), String> {
+    pub fn check_total(self, values: &Values) -> Result<(), String> {
         match (self, total(values)) {
             (Accounts::Bank, 0) | (Accounts::WriteSkew, -1..=0) => Ok(()),
             (_, total) => Err(format!("the total is {total}")),

@@ -62,6 +62,16 @@ impl Caller<'_> {
                 self.read(&selection).map(drop)
             }
         };
+        self.check_error(result);
+    }
+
+    /// Runs one transaction that writes.
+    pub fn update(&mut self) {
+        let result = self.transact(true);
+        self.check_error(result);
+    }
+
+    fn check_error(&self, result: Result<()>) {
         if let Err(error) = result {
             let caused = matches!(error.kind(), Kind::Conflict | Kind::Cancelled);
             assert!(caused || is_expected(&error), "{}: {error}", self.run.workload.name());

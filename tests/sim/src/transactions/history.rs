@@ -22,6 +22,8 @@ pub enum Method {
     Increment,
     /// A plain read of one key. `get_many` and scans are not atomic, and give one record per key.
     Read,
+    /// The contents of a backup.
+    Backup,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,21 +14,24 @@ const GAUGE: &str = "distkv_transactions_prepared";
 
 /// Waits until no node has a prepared transaction.
 pub fn released(seats: &[Seat], deadline: Duration) -> Result<(), String> {
-    wait(deadline.saturating_sub(machine::elapsed()), || {
-        for (host, node) in seats.iter().filter_map(|seat| Some((seat.host(), seat.node()?))) {
-            let metrics = node.metrics().wait().map_err(|error| error.to_string());
-            let released = metrics.and_then(|metrics| none_prepared(&metrics));
-            released.map_err(|why| format!("host {host}: {why}"))?;
-        }
-        Ok(())
-    })
+    wait(deadline.saturating_sub(machine::elapsed()), || gauge_is_zero(seats, GAUGE))
 }
 
-fn none_prepared(metrics: &str) -> Result<(), String> {
-    match metrics.lines().find_map(|line| line.strip_prefix(GAUGE)?.strip_prefix(' ')) {
+/// Checks that a gauge is 0 on every node that is up.
+pub fn gauge_is_zero(seats: &[Seat], gauge: &str) -> Result<(), String> {
+    for (host, node) in seats.iter().filter_map(|seat| Some((seat.host(), seat.node()?))) {
+        let metrics = node.metrics().wait().map_err(|error| error.to_string());
+        let zero = metrics.and_then(|metrics| is_zero(&metrics, gauge));
+        zero.map_err(|why| format!("host {host}: {why}"))?;
+    }
+    Ok(())
+}
+
+fn is_zero(metrics: &str, gauge: &str) -> Result<(), String> {
+    match metrics.lines().find_map(|line| line.strip_prefix(gauge)?.strip_prefix(' ')) {
         Some("0") => Ok(()),
-        Some(count) => Err(format!("locks remain: {GAUGE} is {count}")),
-        None => Err(format!("{GAUGE} is missing")),
+        Some(count) => Err(format!("{gauge} is {count}, not 0")),
+        None => Err(format!("{gauge} is missing")),
     }
 }
 
@@ -78,9 +81,10 @@ mod tests {
 
     #[test]
     fn the_gauge_must_be_present_and_zero() {
+        let none_prepared = |metrics: &str| is_zero(metrics, GAUGE);
         let metrics = |sample: &str| format!("# TYPE {GAUGE} gauge\n{sample}\nother 0\n");
         assert_eq!(none_prepared(&metrics(&format!("{GAUGE} 0"))), Ok(()));
-        assert_rejected(none_prepared(&metrics(&format!("{GAUGE} 2"))), "locks remain");
+        assert_rejected(none_prepared(&metrics(&format!("{GAUGE} 2"))), "is 2, not 0");
         assert_rejected(none_prepared(&metrics("")), "is missing");
     }
 }

@@ -7,6 +7,7 @@
 //! although there are few of them, and let faults be timed to hit a commit.
 
 mod accounts;
+mod bank;
 mod caller;
 mod counters;
 mod graph;
@@ -27,12 +28,14 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use self::accounts::Accounts;
+pub use self::bank::Bank;
 use self::caller::{Caller, begin, decode};
 pub use self::caller::{bytes, outcome, text, under};
 #[cfg(test)]
 pub use self::history::assert_rejected;
 pub use self::history::{Key, Outcome};
 use self::history::{Method, Record, Values};
+pub use self::locks::gauge_is_zero;
 use self::workload::Workload;
 pub use self::workload::{key, subset};
 use crate::clients::{connect, rest};
@@ -142,6 +145,10 @@ impl Transactions {
         }
     }
 
+    pub fn bank(&self) -> Bank {
+        Bank(self.runs.clone())
+    }
+
     /// Tells the clients to stop after their current operation. Does not wait.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
@@ -195,7 +202,8 @@ impl Transactions {
             add("cancelled".into(), run.cancelled.load(Ordering::Relaxed));
             for record in run.history().iter() {
                 match record.outcome {
-                    Outcome::Committed if record.method == Method::Read => {}
+                    Outcome::Committed
+                        if matches!(record.method, Method::Read | Method::Backup) => {}
                     Outcome::Committed => add("committed in total".into(), 1),
                     Outcome::Aborted => add("aborted".into(), 1),
                     Outcome::Unknown => add("unknown".into(), 1),
