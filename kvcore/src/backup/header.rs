@@ -7,10 +7,14 @@ use crate::types::access::AccessChange;
 use crate::types::config::ClusterConfig;
 use crate::types::{ClusterId, Error, Kind, Result, Revision};
 
-/// How far a restore raises the revision counters, to pass those that were issued after the backup.
+/// How far a restore raises the revision counters if the wall clock cannot be used.
 const REVISION_GAP: Revision = 1 << 40;
-/// Leaves room for a restored cluster to count on within a signed 64-bit integer.
+/// These leave room for a restored cluster to count on within a signed 64-bit integer.
 const LARGEST_REVISION: Revision = 1 << 62;
+const LARGEST_FLOOR: Revision = 1 << 60;
+/// A wall clock is wrong if it is before 2020, or this far behind the one that dated the backup. In microseconds.
+const EARLIEST_TIME: u64 = 1_577_836_800_000_000;
+const CLOCK_SKEW: u64 = 300_000_000;
 
 /// The first frame.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,18 +43,21 @@ impl Header {
         }
     }
 
-    /// The revision counter of every partition after a restore. The wall clock in microseconds makes it higher each time
-    /// the same backup is restored.
+    /// The revision counter of every partition after a restore: normally the wall clock in microseconds. No partition counts
+    /// that fast, so this is above the revisions of the source, and of every cluster that was restored earlier.
     ///
     /// # Errors
     /// `InvalidArgument` for a floor that is too high.
     pub fn restored_revision(&self, floor: Revision, now_ms: u64) -> Result<Revision> {
-        if floor > LARGEST_REVISION {
+        if floor > LARGEST_FLOOR {
             return Err(Error::new(Kind::InvalidArgument, "revision_floor is too high")
-                .with("limit", LARGEST_REVISION));
+                .with("limit", LARGEST_FLOOR));
         }
-        let by_clock = now_ms.saturating_mul(1000).min(LARGEST_REVISION / 2);
-        Ok((self.revision + REVISION_GAP).max(by_clock).max(floor))
+        let [now, created] =
+            [now_ms, self.created_ms].map(|ms| ms.saturating_mul(1000).min(LARGEST_FLOOR));
+        let usable = self.revision < created && now >= EARLIEST_TIME && now + CLOCK_SKEW >= created;
+        let gap = if usable { 0 } else { REVISION_GAP };
+        Ok((self.revision.max(created) + now.saturating_sub(created) + gap).max(floor))
     }
 
     /// Checks that a cluster with this many partitions can hold the backup. Merged partitions would repeat revisions.

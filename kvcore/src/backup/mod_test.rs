@@ -124,10 +124,28 @@ fn other_files_are_never_replaced() {
 }
 
 #[test]
-fn restored_revisions_pass_the_backup_earlier_restores_and_the_floor() {
-    let at = |floor, now_ms| header().restored_revision(floor, now_ms);
-    assert_eq!(at(0, 0).unwrap(), 9 + (1 << 40));
-    assert_eq!(at(0, 1_800_000_001_000).unwrap() - at(0, 1_800_000_000_000).unwrap(), 1_000_000);
-    assert_eq!(at(1 << 60, 1_800_000_000_000).unwrap(), 1 << 60);
-    assert_eq!(at(u64::MAX, 0).unwrap_err().kind(), Kind::InvalidArgument);
+fn restored_revisions_pass_the_source_and_earlier_restores() {
+    let start = header().created_ms;
+    let backup = |revision, after_ms| Header { revision, created_ms: start + after_ms, ..header() };
+    let restore =
+        |header: &Header, after_ms| header.restored_revision(0, start + after_ms).unwrap();
+    let first = restore(&header(), 1000);
+    // A backup of the restored cluster, twice, and then the original one again.
+    let later = backup(first + 500, 2000);
+    let counters = [first, restore(&later, 3000), restore(&later, 4000), restore(&header(), 5000)];
+    assert!(counters.is_sorted_by(|a, b| a + 1_000_000 <= *b), "{counters:?}");
+
+    let ahead = backup(1 << 55, 0);
+    assert_eq!(
+        [restore(&ahead, 0), restore(&ahead, 1)],
+        [0, 1000].map(|more| (1 << 55) + (1 << 40) + more)
+    );
+    for wrong_clock in [0, start - 400_000] {
+        assert!(later.restored_revision(0, wrong_clock).unwrap() > later.revision + (1 << 40));
+    }
+    assert_eq!(header().restored_revision(1 << 60, start).unwrap(), 1 << 60);
+    assert_eq!(
+        header().restored_revision(1 << 61, start).unwrap_err().kind(),
+        Kind::InvalidArgument
+    );
 }

@@ -34,6 +34,7 @@ impl Writer {
     /// # Errors
     /// `StorageFull`, `Internal`.
     pub fn begin(&mut self, header: Header) -> Result<()> {
+        header.validate()?;
         if self.header.is_some() {
             self.output.rewind().map_err(unwritable)?;
             (self.totals, self.written, self.checksum) = (Totals::default(), 0, 0);

@@ -18,8 +18,10 @@ use crate::backup::{
 use crate::rpc::message::{self, BackupReply, backup::Step};
 use crate::types::{Error, Kind, NodeId, Result};
 
-/// How long successive attempts at a cut may pause writes, in milliseconds. The last one repeats.
-const PAUSES: [u32; 7] = [150, 150, 150, 300, 600, 1200, 2000];
+/// How long a cut may pause writes. After this many attempts for which that was too short, each further one doubles it.
+const FIRST_PAUSE_MS: u32 = 150;
+const SHORT_PAUSES: usize = 3;
+const DOUBLINGS: usize = 4;
 /// How often a backup to a file starts over because a node has lost its views.
 const RESTARTS: usize = 3;
 /// How often the views are renewed, and the timeout of that.
@@ -98,22 +100,40 @@ impl Client {
     }
 
     async fn cut(&self, timeout: Duration) -> Result<BackupReply> {
-        let (deadline, mut pauses, mut pause_ms) =
-            (Instant::now() + timeout, PAUSES.into_iter(), 0);
+        let (deadline, mut conflicts) = (Instant::now() + timeout, 0);
         loop {
-            pause_ms = pauses.next().unwrap_or(pause_ms);
+            let pause_ms =
+                FIRST_PAUSE_MS << usize::saturating_sub(conflicts, SHORT_PAUSES - 1).min(DOUBLINGS);
             let begin = message::Backup { step: Some(Step::Begin(pause_ms)), ..Default::default() };
-            let left = deadline.saturating_duration_since(Instant::now());
-            let error = match self.ask_upgraded(begin.into(), left).await {
-                Err(error) if error.kind() == Kind::Conflict => error,
-                reply => return reply?.try_into(),
+            let peer = match &self.way {
+                Way::Here(peer) => peer.clone(),
+                Way::Routed(router) => router.anybody(),
             };
+            // One attempt, with all the time that is left: an early retry would pause writes again at once.
+            let error = match peer
+                .call(begin.into(), deadline.saturating_duration_since(Instant::now()))
+                .await
+            {
+                Ok(reply) => return reply.try_into(),
+                Err(error) => error,
+            };
+            match error.kind() {
+                Kind::Conflict => conflicts += 1,
+                Kind::Unavailable | Kind::Timeout | Kind::Overloaded | Kind::WrongCluster => {}
+                Kind::Unsupported => {
+                    return Err(Error::new(
+                        Kind::Unsupported,
+                        "a node is too old for backups; upgrade all nodes",
+                    )
+                    .because(error));
+                }
+                _ => return Err(error),
+            }
             // Writes get at least as much time as they were paused for.
-            let wait = Duration::from_millis(
-                u64::from(pause_ms) + self.seam.entropy.next_u64() % u64::from(pause_ms),
-            );
+            let jitter = self.seam.entropy.next_u64() % u64::from(pause_ms);
+            let wait = Duration::from_millis(u64::from(pause_ms) + jitter);
             if Instant::now() + 2 * wait >= deadline {
-                let message = "timed out getting a view of all partitions at one instant; retry, or raise the timeout";
+                let message = "timed out getting a view of all partitions; check `distkv status`, or raise the timeout";
                 return Err(Error::new(Kind::Unavailable, message).because(error));
             }
             tokio::time::sleep(wait).await;

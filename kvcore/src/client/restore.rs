@@ -98,6 +98,9 @@ impl Client {
             self.at_all(partitions, id, Step::Finish(true), timeout).await
         };
         restore.await.map(|_| info).map_err(|error| {
+            if error.kind() == Kind::InvalidArgument {
+                return Error::new(error.kind(), "the restore cannot be completed; create a new cluster, and keep clients away until it is restored").because(error);
+            }
             let message = "the restore is incomplete, and the cluster may refuse reads and writes until it is run again";
             Error::new(error.kind(), message).because(error)
         })

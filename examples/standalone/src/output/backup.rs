@@ -41,6 +41,7 @@ pub fn salvage(report: &SalvageReport) -> String {
     let rows = report.groups.iter().map(|group| {
         let survival = match group.survival {
             Survival::Complete => "complete",
+            Survival::Partial => "PARTIAL",
             Survival::Missing => "MISSING",
             _ => "may lack writes",
         };
@@ -69,10 +70,11 @@ pub fn salvage(report: &SalvageReport) -> String {
         );
     }
     let count = |survival| report.groups.iter().filter(|group| group.survival == survival).count();
-    let (missing, behind) = (count(Survival::Missing), count(Survival::MayLackWrites));
+    let (missing, behind) =
+        (count(Survival::Missing) + count(Survival::Partial), count(Survival::MayLackWrites));
     if missing > 0 {
         text += &format!(
-            "{missing} groups are MISSING: their data is lost unless another directory or a backup has it\n"
+            "{missing} groups are MISSING or PARTIAL: that data is lost unless another directory or a backup has it\n"
         );
     }
     if behind > 0 {

@@ -1,6 +1,7 @@
 //! Replaces a member whose data directory is an old copy or corrupt: it rejoins under a new id, and keeps the old files.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -9,9 +10,13 @@ use crate::node::context::Core;
 use crate::node::storage::directory::{Directory, PEERS};
 use crate::node::storage::identity::Identity;
 use crate::raft::blocking;
-use crate::rpc::{self, Pool, Rejection};
+use crate::rpc::{self, Pool, Rejection, message};
 use crate::types::config::NodeOptions;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result, Seam};
+
+/// The timeout for asking a peer for the members, and the pause after a failure.
+const ASK: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(100);
 
 /// A member that must start over.
 pub(crate) struct Rebuild {
@@ -92,7 +97,16 @@ impl Rebuild {
             pool: &pool,
             seam,
         };
-        let joined = seeker.find(deadline).await;
+        let joined = match self.corruption {
+            Some(_) => {
+                check_address(&pool, &config.join, (self.node, &self.address), deadline).await
+            }
+            None => Ok(()),
+        };
+        let joined = match joined {
+            Ok(()) => seeker.find(deadline).await,
+            Err(error) => Err(error),
+        };
         pool.close().await;
         joined.map_err(|error| {
             let message = match self.corruption {
@@ -115,4 +129,32 @@ impl Rebuild {
         );
         Ok(config)
     }
+}
+
+/// Checks that a join at this address would replace the member. At another one it would be an additional member, and the
+/// cluster would not check that it can do without the old one.
+async fn check_address(
+    pool: &Pool,
+    peers: &[String],
+    (node, address): (NodeId, &str),
+    deadline: Instant,
+) -> Result<()> {
+    for peer in peers.iter().cycle() {
+        let routes = pool.address_peer(peer).call(message::Route {}.into(), ASK).await;
+        match routes.and_then(message::Routes::try_from) {
+            Ok(routes) => {
+                let moved = routes
+                    .members
+                    .iter()
+                    .find(|member| member.node == node.0 && member.address != address);
+                return moved.map_or(Ok(()), |member| {
+                    let message = "the member has another address; rebuild it there, or first remove it with `distkv remove`";
+                    Err(Error::new(Kind::InvalidArgument, message).with("node", node).with("member_address", &member.address))
+                });
+            }
+            Err(error) if Instant::now() + PAUSE >= deadline => return Err(error),
+            Err(_) => tokio::time::sleep(PAUSE).await,
+        }
+    }
+    Err(Error::new(Kind::InvalidArgument, "a rebuild needs addresses to join"))
 }

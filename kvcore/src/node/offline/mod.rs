@@ -1,9 +1,11 @@
 //! Disaster recovery on data directories that no node is using. Everything here blocks.
 //!
 //! - `restore` creates the data directory of a new cluster's first node from a backup.
-//! - `survivor` reads the replicas of a stopped node, and replays their logs in memory.
+//! - `survivor` reads the replicas of a stopped node, and replays their logs in memory. `readable` skips corrupt keys.
 //! - `salvage` chooses among those of several nodes, reports what may be missing, and writes a backup.
 
+#[cfg(feature = "rocksdb")]
+mod readable;
 pub(super) mod restore;
 #[cfg(feature = "rocksdb")]
 pub(super) mod salvage;

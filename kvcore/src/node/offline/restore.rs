@@ -10,7 +10,9 @@ use std::sync::Arc;
 use crate::backup::{BackupInfo, Progress, Reader, RestoreOptions, Source};
 use crate::engine::{Batch, Engine, Family, keys};
 use crate::metadata::{Metadata, Policy, State};
-use crate::node::storage::directory::{Directory, LOCK, LOG, RESTORING, STATE, is_empty_dir};
+use crate::node::storage::directory::{
+    Directory, LOCK, LOG, PEERS, RESTORING, STATE, SUBDIRECTORIES, is_empty_dir,
+};
 use crate::node::storage::identity::{self, Identity, Place};
 use crate::partition::Importer;
 use crate::raft::offline;
@@ -44,7 +46,9 @@ pub fn restore(
     let directory = Directory::lock(dir)?;
     let dir = directory.path();
     let occupied = |name| dir.join(name).exists() && !is_empty_dir(&dir.join(name));
-    if !dir.join(RESTORING).exists() && [identity::NAME, LOG, STATE].into_iter().any(occupied) {
+    if !dir.join(RESTORING).exists()
+        && SUBDIRECTORIES.into_iter().chain([identity::NAME, PEERS]).any(occupied)
+    {
         let message =
             "the data directory already holds a node's data; restore into a new or empty directory";
         return Err(Error::new(Kind::InvalidArgument, message).with("data_dir", dir.display()));
@@ -142,6 +146,12 @@ impl Plan {
         );
         importer.write(&batch)?;
         engine.flush()?;
+        proceed(Progress {
+            keys: info.keys,
+            bytes: info.bytes,
+            done: info.file_bytes,
+            total: info.file_bytes,
+        })?;
 
         let cluster = ClusterId(seam.next_u128().max(1));
         let place = Place {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::readable::readable_part;
 use super::survivor::{Survivor, tolerate};
 use crate::backup::{BackupInfo, Destination, Header, Progress, Writer};
 use crate::engine::View;
@@ -26,6 +27,8 @@ pub enum Survival {
     Complete,
     /// Fewer: the last acknowledged writes may be missing.
     MayLackWrites,
+    /// Only a part of one replica can be read. The findings say which.
+    Partial,
     /// No readable replica.
     Missing,
 }
@@ -99,7 +102,8 @@ impl Salvage {
             .with("other", other.display()));
         }
         let read = |view: Arc<dyn View>| Ok((metadata::stored(view.as_ref())?, 0));
-        let state: State = report.choose(&survivors, GroupId::Metadata, &read)?.unwrap_or_default();
+        let state: State =
+            report.choose(&survivors, GroupId::Metadata, &read, None)?.unwrap_or_default();
         let settings =
             if state.founded() { state.config.clone() } else { report.guess_settings(&survivors) };
         report.cluster = first.map_or(state.cluster, |first| first.0).to_string();
@@ -111,8 +115,18 @@ impl Salvage {
                     (partition::audit(view.as_ref(), id)?.keys, Export::stopped(id, view)?);
                 Ok(((export.summary()?, export), keys))
             };
+            // Reads only what a backup needs.
+            let partial = |view: Arc<dyn View>| {
+                let (export, mut keys, mut start) =
+                    (Export::stopped(id, view)?, 0, Some(bytes::Bytes::new()));
+                while let Some(key) = start {
+                    let (block, next) = export.block(&key)?;
+                    (keys, start) = (keys + block.totals.keys + block.totals.omitted, next);
+                }
+                Ok(((export.summary()?, export), keys))
+            };
             if let Some((summary, export)) =
-                report.choose(&survivors, GroupId::Partition(id), &read)?
+                report.choose(&survivors, GroupId::Partition(id), &read, Some(&partial))?
             {
                 summaries.push(summary);
                 exports.push(export);
@@ -177,12 +191,14 @@ impl Salvage {
 type Check<'a, T> = &'a dyn Fn(Arc<dyn View>) -> Result<(T, u64)>;
 
 impl SalvageReport {
-    /// Finds the most advanced readable replica of a group, and adds the group to the report.
+    /// Finds the most advanced readable replica of a group, and adds the group to the report. If none passes
+    /// `check`, it tries `partial` on the readable part of the most advanced one.
     fn choose<T>(
         &mut self,
         survivors: &[Survivor],
         group: GroupId,
         check: Check<'_, T>,
+        partial: Option<Check<'_, T>>,
     ) -> Result<Option<T>> {
         let mut candidates = Vec::new();
         for survivor in survivors {
@@ -203,26 +219,35 @@ impl SalvageReport {
             keys: 0,
         };
         let mut found = None;
-        while let Some((best, _, path)) = candidates.last() {
+        for (rank, (best, _, path)) in candidates.iter().enumerate().rev() {
             let checked = check(best.view.clone()).map_err(|error| error.with("group", group));
-            if let Some((read, keys)) = tolerate(checked, path, &mut self.findings)? {
-                // A committed entry is on a replica of every quorum, and so on the most advanced of them.
-                let intact = BTreeSet::from_iter(
-                    candidates.iter().filter(|it| it.0.intact).map(|it| it.1.0),
-                );
-                let quorum = |voters: &BTreeSet<u64>| {
-                    voters.intersection(&intact).count() * 2 > voters.len()
-                };
-                let complete = !best.voters.is_empty() && best.voters.iter().all(quorum);
-                entry.survival =
-                    if complete { Survival::Complete } else { Survival::MayLackWrites };
-                (entry.directory, entry.index, entry.keys) =
-                    (Some(path.display().to_string()), best.position.index, keys);
-                found = Some(read);
-                break;
-            }
-            candidates.pop();
+            let Some(read) = tolerate(checked, path, &mut self.findings)? else { continue };
+            // A committed entry is on a replica of every quorum, and so on the most advanced of them.
+            let intact = candidates.iter().take(rank + 1).filter(|it| it.0.intact);
+            let intact = BTreeSet::from_iter(intact.map(|it| it.1.0));
+            let quorum =
+                |voters: &BTreeSet<u64>| voters.intersection(&intact).count() * 2 > voters.len();
+            let complete = !best.voters.is_empty() && best.voters.iter().all(quorum);
+            found = Some((
+                read,
+                best,
+                path,
+                if complete { Survival::Complete } else { Survival::MayLackWrites },
+            ));
+            break;
         }
+        if let (None, Some(partial), Some((best, _, path))) = (&found, partial, candidates.last()) {
+            let read =
+                readable_part(best.view.clone(), group, &mut self.findings).and_then(partial);
+            found = tolerate(read, path, &mut self.findings)?
+                .map(|read| (read, best, path, Survival::Partial));
+        }
+        let found = found.map(|((read, keys), best, path, survival)| {
+            (entry.survival, entry.keys) = (survival, keys);
+            (entry.directory, entry.index) =
+                (Some(path.display().to_string()), best.position.index);
+            read
+        });
         self.groups.push(entry);
         Ok(found)
     }
@@ -266,11 +291,12 @@ impl SalvageReport {
             }
         }
         for (attempt, participant) in &own.committed {
-            // The participant has resolved it, or has lost the staged writes.
+            // The participant may have lost the staged writes, or the decision may never have been committed.
             let staged = all
                 .iter()
                 .any(|other| other.partition == *participant && other.prepared.contains(attempt));
-            if !staged && !complete(*participant) {
+            let resolved = complete(*participant) && complete(own.partition);
+            if !staged && !resolved {
                 doubts.push(DoubtfulTransaction { partition: participant.0, keys: Vec::new() });
             }
         }

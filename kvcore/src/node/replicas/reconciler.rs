@@ -31,7 +31,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut watch = core.metadata.watch();
     // What was left behind at the last start goes at once.
     let (mut cleared, mut sweep) = (false, Instant::now());
-    let mut troubles = Troubles::default();
+    let (mut troubles, mut next_request) = (Troubles::default(), Instant::now());
     let mut departed = core.departed.subscribe();
     loop {
         if departed.borrow_and_update().is_some() {
@@ -76,7 +76,10 @@ pub(crate) async fn run(core: Arc<Core>) {
                 trouble = trouble.or(unsettled);
             }
         }
-        replace_damaged(&core).await;
+        // A refusal is a metadata entry too, and so would wake this loop at once.
+        if Instant::now() >= next_request && !replace_damaged(&core).await {
+            next_request = Instant::now() + PERIOD;
+        }
         match trouble {
             Some(error) => {
                 troubles.tell(&error, "cannot start all replicas on this node; will retry");
@@ -147,22 +150,24 @@ async fn revive_metadata(core: &Core) -> Result<()> {
     core.metadata.revive(core.storage.log(tag)?).await
 }
 
-/// Asks for another replica in the place of each that is damaged.
-async fn replace_damaged(core: &Core) {
+/// Asks for another replica in the place of each that is damaged. False if a request failed.
+async fn replace_damaged(core: &Core) -> bool {
     let state = core.state();
     let all = core.host.damage().all();
     let here = all
         .iter()
         .filter(|(partition, replica)| state.hosted(**partition, core.node) == Some(**replica));
     let asked = here.map(async |(&partition, &replica)| {
-        match core.decide(&Change::Replace { partition, replica }, DECIDE).await {
+        let decided = core.decide(&Change::Replace { partition, replica }, DECIDE).await;
+        match &decided {
             Ok(_) => tracing::info!(%partition, %replica, "requested a replacement for the corrupt replica"),
             Err(error) if error.kind() == Kind::InvalidArgument => {
                 tracing::error!(%partition, %replica, %error, "the corrupt replica cannot be replaced and stays down");
             }
             Err(error) => tracing::debug!(%partition, %replica, %error, "cannot replace the corrupt replica yet"),
         }
+        decided.is_ok()
     });
     // At once: a metadata group that does not answer keeps them waiting all the same.
-    futures::future::join_all(asked).await;
+    futures::future::join_all(asked).await.into_iter().all(|granted| granted)
 }

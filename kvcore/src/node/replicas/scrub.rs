@@ -73,6 +73,7 @@ fn report(core: &Core, partition: PartitionId, error: &Error) {
     }
     core.scrubbed.errors.fetch_add(1, Ordering::Relaxed);
     if is_replaceable(core, &replica) {
+        tracing::error!(%partition, %error, "the scrub found corruption; the replica will be replaced");
         replica.group().found_damaged(error);
         core.host.raise_alarm();
     } else {

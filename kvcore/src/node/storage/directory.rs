@@ -25,7 +25,7 @@ pub(crate) const RESTORING: &str = "distkv-restoring";
 const TLS_REQUIRED: &str = "distkv-tls-required";
 
 /// The subdirectories whose contents belong to the node.
-const SUBDIRECTORIES: [&str; 6] =
+pub(crate) const SUBDIRECTORIES: [&str; 6] =
     [LOG, STATE, SNAPSHOTS, DAMAGED, "state.salvaged", "state.damaged"];
 
 /// A data directory that no other process uses as long as this lives.

@@ -17,7 +17,7 @@ use crate::partition::transactions::apply::Record as Transaction;
 use crate::types::expiry::{ELECTIONS, LOCKS};
 use crate::types::transaction::AttemptId;
 use crate::types::{
-    Bug, Change, Error, GroupId, Kind, PartitionId, Result, Revision, limits, planted,
+    Bug, Change, Error, GroupId, Kind, PartitionId, ReplicaId, Result, Revision, limits, planted,
 };
 
 /// Keys per block at most, which bounds the memory for small ones.
@@ -33,6 +33,8 @@ pub struct Export {
     pub(super) view: Arc<dyn View>,
     /// The elapsed time from which remaining TTLs are counted.
     now: u64,
+    /// The running replica that it is of, if any.
+    pub(super) replica: Option<ReplicaId>,
 }
 
 /// What the other partitions of a backup must know of a view.
@@ -68,7 +70,7 @@ pub(super) fn restoring() -> Error {
 
 impl Export {
     pub(super) fn new(partition: PartitionId, view: Arc<dyn View>, now: u64) -> Export {
-        Export { partition, view, now }
+        Export { partition, view, now, replica: None }
     }
 
     /// For the state of a stopped replica.
@@ -83,6 +85,11 @@ impl Export {
     /// Its partition.
     pub fn partition(&self) -> PartitionId {
         self.partition
+    }
+
+    /// Whether it was taken from that replica.
+    pub fn is_of(&self, replica: ReplicaId) -> bool {
+        self.replica == Some(replica)
     }
 
     fn group(&self) -> GroupId {

@@ -32,7 +32,8 @@ impl Replica {
                 .with("partition", self.partition())
         })?;
         let view = self.group().look(|| self.engine.view())?;
-        let export = Export::new(self.partition(), view, self.elapsed_time());
+        let mut export = Export::new(self.partition(), view, self.elapsed_time());
+        export.replica = Some(self.id());
         Ok(Pinned {
             replica: self,
             export,

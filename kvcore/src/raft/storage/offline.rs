@@ -88,6 +88,10 @@ pub(crate) fn replay(
         position = Some(at);
         Ok(())
     };
-    let stopped_by = wal.and_then(|wal| wal.for_each(tag, &mut next).err());
+    let stopped_by = wal.and_then(|wal| wal.for_each(tag, &mut next).err()).or_else(|| {
+        let log = wal?.groups.iter().find(|log| log.tag == tag)?;
+        let message = "the log has been purged beyond the stored state";
+        (log.purged > position).then(|| Error::new(crate::types::Kind::Corruption, message))
+    });
     Ok(Replayed { position, voters, stopped_by })
 }

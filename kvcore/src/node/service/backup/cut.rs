@@ -61,11 +61,7 @@ pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Resul
             let release = cut.led.keys().map(|node| cut.send(*node, Step::Keep(false)));
             release.collect::<FuturesUnordered<_>>().count().await;
             return Err(match error.kind() {
-                Kind::Unsupported => Error::new(
-                    Kind::Unsupported,
-                    "a backup needs this version on every node; upgrade them all",
-                )
-                .because(error),
+                Kind::Unsupported => error,
                 _ => error.into_kind(Kind::Conflict),
             });
         }

@@ -102,14 +102,14 @@ async fn read(core: &Core, cut: u64, asked: message::ReadBlock) -> Result<Backup
         views.confirmed.iter().find(|view| view.partition() == partition).cloned()
     })?;
     let view = view.ok_or_else(lost)?;
+    let replica = core.host.replica(partition).filter(|replica| view.is_of(replica.id()));
     let read = core.host.reads.scans.read(move || view.block(&asked.start)).await;
-    let (block, next) = read.map_err(|error| match core.host.replica(partition) {
-        // Another replica can serve the next attempt.
-        Some(replica) => {
-            replica.group().found_damaged(&error);
-            kv::damaged(core, &replica, error)
-        }
-        None => error,
+    let (block, next) = read.map_err(|error| {
+        core.pinned.release(cut);
+        let Some(replica) = replica else { return lost().because(error) };
+        // If another replica can take over, the client's retry finds the view lost and starts over.
+        replica.group().found_damaged(&error);
+        kv::damaged(core, &replica, error)
     })?;
     let crate::backup::Totals { keys, bytes, omitted } = block.totals;
     Ok(BackupReply {
