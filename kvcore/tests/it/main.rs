@@ -5,6 +5,7 @@
 
 mod access;
 mod access_table;
+mod backups;
 mod cluster;
 mod conditions;
 mod coordination_service;

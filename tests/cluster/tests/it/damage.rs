@@ -19,7 +19,7 @@ const KIB: u64 = 1024;
 const FLAGS: [&str; 2] = ["--partitions=8", "--memory-limit=16MiB"];
 
 /// Files with that extension, largest first.
-fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+pub fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<_> =
         all.filter(|path| path.extension().is_some_and(|its| its == extension)).collect();
@@ -28,7 +28,7 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 /// Flips a bit in each page of a part of a file.
-fn damage(path: &Path, part: Range<u64>) {
+pub fn damage(path: &Path, part: Range<u64>) {
     const PAGE: u64 = 4096;
     let file = File::options().read(true).write(true).open(path).unwrap();
     for page in part.start / PAGE..part.end / PAGE {
@@ -54,7 +54,7 @@ fn damage_values(path: &Path, prefix: &str) {
 
 /// Damages most of every table that holds more than a few records: what all partitions but the last have there.
 /// The end of it is left, where it says of itself what it is.
-fn damage_tables(seat: &Seat) {
+pub fn damage_tables(seat: &Seat) {
     for table in files(&seat.data_dir.join("state"), "sst") {
         let bytes = table.metadata().unwrap().len();
         if bytes > 64 * KIB {

@@ -6,6 +6,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod arrivals;
+mod backups;
 mod bad_input;
 mod blind;
 mod bootstrap;
@@ -37,7 +38,9 @@ mod power_layer;
 mod pressure;
 mod quiet;
 mod readiness;
+mod recovery;
 mod removal;
+mod runbook;
 mod shutdown;
 mod snapshots;
 mod soak;

@@ -1,0 +1,361 @@
+//! Backup, restore and salvage with in-process nodes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use kvcore::api::{
+    self, AccessChange, BackupInfo, BackupOptions, Bytes, CallOptions, Change, Client, Expiry,
+    Founding, Kind, Node, NodeConfig, NodeOptions, Permission, Progress, RestoreOptions,
+    ScanOptions, Survival,
+};
+use kvcore::backup::{Reader, Source};
+use tempfile::{TempDir, tempdir};
+
+use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
+use crate::secure::long;
+use crate::watches::thin;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn patient() -> BackupOptions {
+    let mut options = BackupOptions::default();
+    options.timeout = Some(PATIENCE);
+    options
+}
+
+fn online() -> RestoreOptions {
+    let mut options = RestoreOptions::default();
+    options.timeout = Some(PATIENCE);
+    options
+}
+
+fn start(data_dir: Option<PathBuf>, partitions: Option<u16>) -> api::Result<Node> {
+    let founding = Founding { partitions, ..Founding::default() };
+    Node::start(NodeConfig { data_dir, founding, ..NodeConfig::default() }).wait()
+}
+
+/// Every key with its value and revision.
+fn contents(client: &Client) -> BTreeMap<Bytes, (Bytes, u64)> {
+    let (scan, mut all) = (client.scan(ScanOptions::default()).unwrap(), BTreeMap::new());
+    loop {
+        let page = scan.next().wait().unwrap();
+        if page.is_empty() {
+            return all;
+        }
+        all.extend(page.into_iter().map(|pair| (pair.key, (pair.value, pair.revision))));
+    }
+}
+
+/// A backup of an in-memory node with everything that a backup carries over or leaves out.
+struct Sample {
+    dir: TempDir,
+    file: PathBuf,
+    info: BackupInfo,
+    keys: BTreeMap<Bytes, (Bytes, u64)>,
+    access: api::AccessList,
+    /// Issued after the backup.
+    token: u64,
+}
+
+impl Sample {
+    fn take() -> Sample {
+        let (dir, node) = (tempdir().unwrap(), start(None, Some(4)).unwrap());
+        let client = node.client().unwrap();
+        (0..100).for_each(|n| drop(put(&client, &format!("key {n}"), &n.to_string()).unwrap()));
+        for (key, bytes) in
+            [(&b"\0\xff"[..], 0), (b"large", 3 << 20), (b"larger", api::limits::VALUE_BYTES)]
+        {
+            client.put(Bytes::from_static(key), vec![7; bytes].into(), long()).wait().unwrap();
+        }
+        let expiring = |key: &'static str, expiry| {
+            client.put_with(key.into(), "v".into(), expiry, None, long()).wait().unwrap()
+        };
+        expiring("ttl", Expiry::After(HOUR));
+        expiring("ttl cleared", Expiry::After(HOUR));
+        put(&client, "ttl cleared", "v").unwrap();
+        let keys = contents(&client);
+        let lease = client.lease(HOUR, long()).wait().unwrap();
+        expiring("leased", Expiry::Lease(lease.id()));
+        let lock = client.lock("job".into(), HOUR, None).wait().unwrap();
+        for change in [
+            AccessChange::AddUser { user: "app".into() },
+            AccessChange::AddRole { role: "reader".into() },
+            AccessChange::GrantPrefix {
+                role: "reader".into(),
+                prefix: b"\xffa".into(),
+                permission: Permission::Read,
+            },
+            AccessChange::GrantRole { user: "app".into(), role: "reader".into() },
+        ] {
+            client.change_access(change, long()).wait().unwrap();
+        }
+        for user in ["app", "root"] {
+            client.create_token(user, long()).wait().unwrap();
+        }
+        let file = dir.path().join("backup");
+        let info = client.backup(file.clone(), patient()).wait().unwrap();
+        assert_eq!(metric(&node, "backups_in_progress"), 0);
+        lock.release().wait().unwrap();
+        let token = client.lock("job".into(), HOUR, None).wait().unwrap().token();
+        let access = client.access_list(long()).wait().unwrap();
+        Sample { dir, file, info, keys, access, token }
+    }
+
+    /// Returns a new fencing token.
+    fn check(&self, client: &Client) -> u64 {
+        assert!(contents(client) == self.keys, "the keys differ");
+        assert_eq!(client.access_list(long()).wait().unwrap(), self.access);
+        let remaining =
+            |key: &'static str| client.ttl(key.into(), long()).wait().unwrap().unwrap().remaining;
+        assert!(
+            remaining("ttl")
+                .is_some_and(|left| left > HOUR / 2 && left < HOUR + Duration::from_secs(1))
+        );
+        assert_eq!(remaining("ttl cleared"), None);
+        assert_ne!(client.status().wait().unwrap().cluster, self.info.cluster);
+        let lock = client.try_lock("job".into(), HOUR).wait().unwrap().unwrap();
+        assert!(lock.token() > self.token + (1 << 39));
+        lock.release().wait().unwrap();
+        lock.token()
+    }
+}
+
+#[test]
+fn a_restored_directory_starts_a_cluster_that_others_join() {
+    let sample = Sample::take();
+    assert_eq!((sample.info.keys, sample.info.omitted, sample.info.users), (105, 2, 1));
+    assert_eq!(api::verify_backup(sample.file.clone(), None).wait().unwrap(), sample.info);
+    let dir = |name: &str| sample.dir.path().join(name);
+    let mut options = RestoreOptions::default();
+    options.partitions = Some(8);
+    assert_eq!(
+        api::restore(sample.file.clone(), dir("first"), options).wait().unwrap(),
+        sample.info
+    );
+    assert_eq!(api::inspect(&dir("first"), true).unwrap().findings, [""; 0]);
+
+    let first = start(Some(dir("first")), Some(8)).unwrap();
+    let token = sample.check(&first.client().unwrap());
+    let join = |name| {
+        Node::start(NodeConfig {
+            data_dir: Some(dir(name)),
+            join: vec![first.address()],
+            ..NodeConfig::default()
+        })
+    };
+    let others = [join("second"), join("third")].map(|started| started.wait().unwrap());
+    let client = others[0].client().unwrap();
+    eventually("all replicas have arrived", || client.health(long()).wait().unwrap().is_empty());
+    first.close().unwrap();
+    eventually("the others lead", || client.count(Bytes::new(), long()).wait().is_ok());
+    sample.check(&client);
+
+    api::restore(sample.file.clone(), dir("again"), RestoreOptions::default()).wait().unwrap();
+    let again = start(Some(dir("again")), None).unwrap();
+    assert!(sample.check(&again.client().unwrap()) > token + 1000);
+}
+
+#[test]
+fn a_restored_ttl_expires() {
+    let (dir, node) = (tempdir().unwrap(), start(None, None).unwrap());
+    let (client, file) = (node.client().unwrap(), dir.path().join("backup"));
+    eventually("a backup has the key", || {
+        client
+            .put_with("key".into(), "v".into(), Expiry::After(Duration::from_secs(1)), None, long())
+            .wait()
+            .unwrap();
+        client.backup(file.clone(), patient()).wait().unwrap().keys == 1
+    });
+    api::restore(file.clone(), dir.path().join("data"), RestoreOptions::default()).wait().unwrap();
+    let restored =
+        [start(Some(dir.path().join("data")), None).unwrap(), start(None, None).unwrap()];
+    restored[1].client().unwrap().restore(file, online()).wait().unwrap();
+    for node in &restored {
+        eventually("it expires", || metric(node, "keys_expired_total") == 1);
+    }
+}
+
+#[test]
+fn an_interrupted_online_restore_closes_the_cluster_until_it_is_repeated() {
+    let (sample, cluster) = (Sample::take(), Cluster::start(3, 8, false));
+    let client = thin(&cluster);
+    let ((reached, is_reached), (resume, resumed)) = (mpsc::channel(), mpsc::channel::<()>());
+    let (mut options, resumed) = (online(), Mutex::new(resumed));
+    options.progress = Some(Arc::new(move |progress: Progress| {
+        if progress.keys > 0 && reached.send(()).is_ok() {
+            resumed.lock().unwrap().recv().unwrap_err();
+        }
+    }));
+    let interrupted = client.restore(sample.file.clone(), options);
+    is_reached.recv_timeout(PATIENCE).unwrap();
+    interrupted.cancel();
+    assert_eq!(interrupted.wait().unwrap_err().kind(), Kind::Cancelled);
+    drop(resume);
+    let brief = CallOptions { timeout: Some(Duration::from_millis(300)), ..CallOptions::default() };
+    eventually("the errors name the restore", || {
+        let read = client.get("key 1".into(), brief.clone()).wait().unwrap_err();
+        let write = client.put("key 1".into(), "lost".into(), brief.clone()).wait().unwrap_err();
+        [read, write].iter().all(|error| error.to_string().contains("being restored"))
+    });
+
+    assert_eq!(client.restore(sample.file.clone(), online()).wait().unwrap(), sample.info);
+    sample.check(&client);
+    let error = client.restore(sample.file.clone(), online()).wait().unwrap_err();
+    assert!(error.message().contains("already been restored"), "{error}");
+    cluster.close();
+}
+
+#[test]
+fn a_refused_restore_changes_nothing() {
+    let sample = Sample::take();
+    let (whole, path) =
+        (fs::read(&sample.file).unwrap(), |name: &str| sample.dir.path().join(name));
+    fs::write(path("truncated"), &whole[..whole.len() - 1]).unwrap();
+    fs::write(path("newer"), [&whole[..14], &[2, 0], &whole[16..]].concat()).unwrap();
+    let empty = start(None, Some(4)).unwrap();
+    for (name, kind) in [
+        ("truncated", Kind::Corruption),
+        ("newer", Kind::Unsupported),
+        ("absent", Kind::InvalidArgument),
+    ] {
+        let error =
+            api::restore(path(name), path("data"), RestoreOptions::default()).wait().unwrap_err();
+        assert_eq!((error.kind(), path("data").exists()), (kind, false), "{error}");
+        assert_eq!(
+            empty.client().unwrap().restore(path(name), online()).wait().unwrap_err().kind(),
+            kind
+        );
+    }
+    assert_eq!(put(&empty.client().unwrap(), "mine", "v").unwrap(), 1);
+
+    let mut old = NodeOptions::default();
+    old.feature_level = Some(4);
+    let clusters = [
+        (empty, "written to"),
+        (start(None, Some(2)).unwrap(), "partitions"),
+        (Node::start_with(old).wait().unwrap(), "finalize"),
+    ];
+    for (node, cause) in clusters {
+        let client = node.client().unwrap();
+        let before = contents(&client);
+        let error = client.restore(sample.file.clone(), online()).wait().unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+        assert_eq!(contents(&client), before);
+    }
+
+    let node = start(Some(path("used")), None).unwrap();
+    put(&node.client().unwrap(), "mine", "v").unwrap();
+    let refusal = || {
+        api::restore(sample.file.clone(), path("used"), RestoreOptions::default())
+            .wait()
+            .unwrap_err()
+    };
+    assert!(refusal().message().contains("already open"));
+    node.close().unwrap();
+    assert!(refusal().message().contains("already holds"));
+    let node = start(Some(path("used")), None).unwrap();
+    assert_eq!(get(&node.client().unwrap(), "mine").unwrap().unwrap(), "v");
+}
+
+fn values(file: &Path) -> BTreeMap<String, String> {
+    let (reader, mut values) = (Reader::open(Source::File(file.into())).unwrap(), BTreeMap::new());
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
+    let read = reader.read_all(&mut |records, _| {
+        values.extend(records.iter().map(|record| (text(record.key), text(record.value))));
+        Ok(())
+    });
+    read.unwrap();
+    values
+}
+
+#[test]
+fn a_backup_is_one_instant_for_transactions_and_plain_writes() {
+    let (dir, cluster, done) =
+        (tempdir().unwrap(), Cluster::start(3, 8, false), AtomicBool::new(false));
+    let (client, file) = (thin(&cluster), dir.path().join("backup"));
+    std::thread::scope(|scope| {
+        let _end = End(&done);
+        let rounds = || (1..).take_while(|_| !done.load(Ordering::Relaxed));
+        let client = &client;
+        scope.spawn(move || {
+            for round in rounds() {
+                let write = |n| Change::Put {
+                    key: format!("together {n}").into(),
+                    value: format!("{round}").into(),
+                };
+                client.commit(Vec::new(), (0..8).map(write).collect(), long()).wait().unwrap();
+            }
+        });
+        scope.spawn(move || {
+            for round in rounds() {
+                (0..8).for_each(|n| {
+                    drop(put(client, &format!("in order {n}"), &format!("{round}")).unwrap())
+                });
+            }
+        });
+        let mut last = 0;
+        let mut shows_a_later_state = || {
+            client.backup(file.clone(), patient()).wait().unwrap();
+            let values = values(&file);
+            let [together, in_order] = ["together", "in order"].map(|name| {
+                [0, 1, 2, 3, 4, 5, 6, 7].map(|n| {
+                    values
+                        .get(&format!("{name} {n}"))
+                        .map_or(0, |round| round.parse::<u64>().unwrap())
+                })
+            });
+            assert_eq!(together, [together[0]; 8]);
+            assert!(
+                in_order.is_sorted_by(|a, b| a >= b) && in_order[0] - in_order[7] <= 1,
+                "{in_order:?}"
+            );
+            std::mem::replace(&mut last, together[0]) < together[0]
+        };
+        (0..15).for_each(|_| eventually("a backup has a later state", &mut shows_a_later_state));
+    });
+    cluster.close();
+}
+
+#[test]
+fn salvage_prefers_the_most_advanced_replica_and_reports_quorums() {
+    let root = tempdir().unwrap();
+    let dirs = ["a", "b", "c"].map(|name| root.path().join(name));
+    let first = start(Some(dirs[0].clone()), Some(2)).unwrap();
+    let join = |dir: &PathBuf| {
+        Node::start(NodeConfig {
+            data_dir: Some(dir.clone()),
+            join: vec![first.address()],
+            ..NodeConfig::default()
+        })
+    };
+    let [second, third] = [join(&dirs[1]), join(&dirs[2])].map(|started| started.wait().unwrap());
+    let client = first.client().unwrap();
+    eventually("all replicas have arrived", || client.health(long()).wait().unwrap().is_empty());
+    assert!(api::salvage(&dirs).err().unwrap().message().contains("already open"));
+    third.close().unwrap();
+    (0..20).for_each(|n| drop(put(&client, &format!("late {n}"), "v").unwrap()));
+    second.close().unwrap();
+    first.close().unwrap();
+
+    for (chosen, survival, keys) in
+        [(&dirs[2..], Survival::MayLackWrites, 0), (&dirs[1..], Survival::Complete, 20)]
+    {
+        let salvage = api::salvage(chosen).unwrap();
+        let report = salvage.report();
+        assert_eq!(
+            Vec::from_iter(report.groups.iter().map(|group| group.survival)),
+            [survival; 3],
+            "{report:?}"
+        );
+        let info = salvage.write(root.path().join("backup").into(), &|_| ()).unwrap();
+        assert_eq!((info.keys, info.salvaged), (keys, true));
+    }
+
+    start(Some(root.path().join("other")), None).unwrap().close().unwrap();
+    let error = api::salvage(&[dirs[0].clone(), root.path().join("other")]).err().unwrap();
+    assert_eq!(error.kind(), Kind::WrongCluster);
+}

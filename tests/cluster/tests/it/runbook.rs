@@ -1,0 +1,82 @@
+//! Runs the commands of `docs/recovery.md` against test nodes.
+
+use std::path::Path;
+use std::process::Command;
+
+use cluster::{Cluster, binary};
+
+const RUNBOOK: &str = include_str!("../../../../docs/recovery.md");
+
+/// The sections that have commands. The tests in `recovery` run each.
+#[derive(Clone, Copy)]
+pub enum Section {
+    Backup,
+    Restore,
+    Online,
+    LostQuorum,
+    LostDisk,
+    CorruptNode,
+}
+
+const TITLES: [&str; 6] = [
+    "Taking a backup",
+    "Restoring a backup",
+    "Restoring more data than one node holds",
+    "Lost quorum",
+    "Lost disk",
+    "Corrupt node",
+];
+
+fn sections() -> Vec<(&'static str, Vec<&'static str>)> {
+    let commands = |text: &'static str| {
+        let blocks = text.split("```sh\n").skip(1).map(|block| block.split_once("```").unwrap().0);
+        blocks.flat_map(str::lines).collect::<Vec<_>>()
+    };
+    let all = RUNBOOK.split("\n## ").map(|text| (text.lines().next().unwrap(), commands(text)));
+    all.filter(|(_, commands)| !commands.is_empty()).collect()
+}
+
+#[test]
+fn every_section_with_commands_is_known() {
+    assert_eq!(Vec::from_iter(sections().iter().map(|section| section.0)), TITLES);
+}
+
+/// Runs a section, with `backups` in the place of `/backups`. Returns what it printed.
+pub fn follow(section: Section, cluster: &mut Cluster, backups: &Path) -> String {
+    let (mut printed, mut starting) = (String::new(), Vec::<usize>::new());
+    for line in &sections()[section as usize].1 {
+        let (command, node) = line.split_once("# node ").unwrap_or((line, "1"));
+        let node = node.parse::<usize>().unwrap() - 1;
+        let mut command = command
+            .trim()
+            .replace("/backups", backups.to_str().unwrap())
+            .replace("/var/lib/distkv", cluster.seats[node].data_dir.to_str().unwrap());
+        for (number, seat) in (1..).zip(&cluster.seats) {
+            command = command.replace(&format!("10.0.0.{number}:7400"), &seat.address);
+        }
+        let seat = &mut cluster.seats[node];
+        if command.starts_with("distkv serve") {
+            let usual = format!(
+                "distkv serve --listen {} --data-dir {}",
+                seat.address,
+                seat.data_dir.display()
+            );
+            seat.set(&Vec::from_iter(command.strip_prefix(&usual).unwrap().split_whitespace()));
+            seat.begin();
+            starting.push(node);
+        } else if command == "systemctl stop distkv" {
+            seat.ask_to_end("TERM");
+        } else {
+            starting.drain(..).for_each(|node| drop(cluster.seats[node].finish()));
+            let script = format!("distkv() {{ timeout 120 \"$PROGRAM\" \"$@\"; }}; {command}");
+            let mut bash = Command::new("bash");
+            bash.args(["-o", "pipefail", "-c", &script])
+                .env("PROGRAM", binary())
+                .env("DISTKV_ENDPOINTS", cluster.endpoints());
+            let output = bash.output().unwrap();
+            assert!(output.status.success(), "{line}: {output:?}");
+            printed += &String::from_utf8_lossy(&output.stdout);
+        }
+    }
+    printed
+}
