@@ -42,6 +42,9 @@ const EVERYTHING: &str = r#"
     disk_reserve = 0
     snapshot_rate = 1048576
     compaction_rate = "10MB"
+    scrub_rate = "1MiB"
+    scrub_interval = 60
+    rebuild = true
     tls_dir = "/tls"
     tls_ca = "/ca.pem"
     tls_cert = "/cert.pem"
@@ -77,6 +80,9 @@ fn a_file_says_what_flags_say() {
         "--disk-reserve=0",
         "--snapshot-rate=1MiB",
         "--compaction-rate=10000000",
+        "--scrub-rate=1048576",
+        "--scrub-interval=60",
+        "--rebuild",
         "--tls-dir=/tls",
         "--tls-ca=/ca.pem",
         "--tls-cert=/cert.pem",

@@ -83,11 +83,11 @@ pub(super) struct PartFile {
 
 impl PartFile {
     fn create(path: PathBuf) -> Result<PartFile> {
-        check_replaceable(&path)?;
+        check_replaceable(&path, false)?;
         let mut part = path.clone().into_os_string();
         part.push(".part");
         let part = PathBuf::from(part);
-        check_replaceable(&part)?;
+        check_replaceable(&part, true)?;
         let refused =
             |message| Error::new(Kind::InvalidArgument, message).with("file", part.display());
         let unusable = |error: io::Error| {
@@ -135,8 +135,8 @@ impl Drop for PartFile {
     }
 }
 
-/// Only an empty file or a backup may be replaced.
-fn check_replaceable(path: &Path) -> Result<()> {
+/// Only an empty file or a backup may be replaced. After a power failure, an `unfinished` one may begin with zeros.
+fn check_replaceable(path: &Path, unfinished: bool) -> Result<()> {
     let refused =
         |message| Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()));
     if path.file_name().is_none() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
@@ -151,7 +151,9 @@ fn check_replaceable(path: &Path) -> Result<()> {
     let mut head = Vec::new();
     let read =
         File::open(path).and_then(|file| file.take(MAGIC.len() as u64).read_to_end(&mut head));
-    match read.is_ok() && MAGIC.starts_with(&head) {
+    match read.is_ok()
+        && (MAGIC.starts_with(&head) || unfinished && head.iter().all(|byte| *byte == 0))
+    {
         true => Ok(()),
         false => refused(
             "the file exists and is not a readable distkv backup; remove it, or choose another name",

@@ -100,6 +100,8 @@ fn swapped_blocks_are_detected() {
 fn an_unfinished_backup_leaves_the_earlier_one_and_excludes_others() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("backup");
+    // What a power failure may leave.
+    fs::write(path.with_extension("part"), [0; 100]).unwrap();
     begin(&path, &["old"]).finish().unwrap();
     let unfinished = begin(&path, &["new"]);
     let error = Writer::open(Destination::File(path.clone())).err().unwrap();
