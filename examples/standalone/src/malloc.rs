@@ -30,6 +30,18 @@ pub fn keep_less() {
     }
 }
 
+/// Has glibc reuse large blocks instead of mapping each anew. A restore allocates and frees them at a high rate.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+pub(crate) fn reuse_large_blocks() {
+    for setting in [libc::M_MMAP_THRESHOLD, libc::M_TRIM_THRESHOLD] {
+        // SAFETY: as in `keep_less`.
+        #[allow(unsafe_code)]
+        unsafe {
+            libc::mallopt(setting, 32 << 20)
+        };
+    }
+}
+
 /// Has glibc give the holes back to the system. Who takes or gives back memory meanwhile waits for it, some
 /// milliseconds for each 100 MiB.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -44,6 +56,10 @@ pub(crate) fn give_back() {
 /// Other allocators do it by themselves.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub fn keep_less() {}
+
+/// Other allocators do it by themselves.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub(crate) fn reuse_large_blocks() {}
 
 /// Other allocators do it by themselves.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]

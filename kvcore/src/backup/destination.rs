@@ -56,6 +56,14 @@ impl Output {
         }
     }
 
+    /// The file that the backup will replace, if there is one.
+    pub(super) fn replaces(&self) -> Option<&Path> {
+        match self {
+            Output::File(part) => Some(&part.path),
+            Output::Stream(_) => None,
+        }
+    }
+
     /// Discards what has been written.
     pub(super) fn rewind(&mut self) -> io::Result<()> {
         match self {

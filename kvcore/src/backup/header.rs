@@ -29,6 +29,9 @@ pub struct Header {
     pub revision: Revision,
     /// Whether it was salvaged from stopped nodes.
     pub salvaged: bool,
+    /// Whether the source required TLS.
+    #[serde(default)]
+    pub tls: bool,
     /// The changes that create the users, roles and tokens.
     pub access: Vec<AccessChange>,
 }

@@ -13,6 +13,7 @@ fn header() -> Header {
         settings: ClusterConfig::default(),
         revision: 9,
         salvaged: false,
+        tls: false,
         access: Vec::new(),
     }
 }
@@ -109,6 +110,21 @@ fn an_unfinished_backup_leaves_the_earlier_one_and_excludes_others() {
     drop(unfinished);
     assert_eq!(keys(&fs::read(&path).unwrap()).unwrap(), [b"old"]);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+}
+
+#[test]
+fn a_backup_is_not_replaced_by_another_cluster_or_a_salvage() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("backup");
+    begin(&path, &["old"]).finish().unwrap();
+    for other in [
+        Header { cluster: format!("{:032x}", 8), ..header() },
+        Header { salvaged: true, ..header() },
+    ] {
+        let mut writer = Writer::open(Destination::File(path.clone())).unwrap();
+        assert_eq!(writer.begin(other).unwrap_err().kind(), Kind::InvalidArgument);
+    }
+    assert_eq!(keys(&fs::read(&path).unwrap()).unwrap(), [b"old"]);
 }
 
 #[test]

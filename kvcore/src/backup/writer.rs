@@ -1,13 +1,16 @@
 //! Writes the frames of a backup.
 
+use std::path::Path;
+
 use serde::Serialize;
 
 use super::block::Block;
 use super::destination::{Destination, Output};
 use super::header::{BackupInfo, Header, Totals};
 use super::options::Progress;
+use super::reader::{Reader, Source};
 use super::{BLOCK, FRAME_BYTES, HEADER, MAGIC, TRAILER, VERSION};
-use crate::types::{Error, Result};
+use crate::types::{Error, Kind, Result};
 
 /// Writes a header, blocks and the trailer. A backup without its trailer does not verify.
 pub struct Writer {
@@ -32,9 +35,10 @@ impl Writer {
     /// Starts the backup. In a file, a further call starts it over.
     ///
     /// # Errors
-    /// `StorageFull`, `Internal`.
+    /// `InvalidArgument` if it would replace another cluster's backup; `StorageFull`, `Internal`.
     pub fn begin(&mut self, header: Header) -> Result<()> {
         header.validate()?;
+        self.output.replaces().map_or(Ok(()), |path| check_successor(path, &header))?;
         if self.header.is_some() {
             self.output.rewind().map_err(unwritable)?;
             (self.totals, self.written, self.checksum) = (Totals::default(), 0, 0);
@@ -92,6 +96,21 @@ impl Writer {
         self.written += bytes.len() as u64;
         self.output.write(bytes).map_err(unwritable)
     }
+}
+
+/// After a disaster, the backup at the destination may be the last copy of the data.
+fn check_successor(path: &Path, new: &Header) -> Result<()> {
+    let Ok(old) = Reader::open(Source::File(path.into())) else { return Ok(()) };
+    let message = match old.header() {
+        old if old.cluster != new.cluster => {
+            "the file is a backup of another cluster; move it, or choose another name"
+        }
+        old if new.salvaged && !old.salvaged => {
+            "the file is a regular backup, which a salvage does not replace; choose another name"
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()))
 }
 
 fn json(value: &impl Serialize) -> Result<Vec<u8>> {

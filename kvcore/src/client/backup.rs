@@ -133,7 +133,7 @@ impl Client {
             let jitter = self.seam.entropy.next_u64() % u64::from(pause_ms);
             let wait = Duration::from_millis(u64::from(pause_ms) + jitter);
             if Instant::now() + 2 * wait >= deadline {
-                let message = "timed out getting a view of all partitions; check `distkv status`, or raise the timeout";
+                let message = "timed out getting a view of all partitions; check with `distkv status` that all have a quorum, or raise the timeout";
                 return Err(Error::new(Kind::Unavailable, message).because(error));
             }
             tokio::time::sleep(wait).await;

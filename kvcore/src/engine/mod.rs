@@ -80,7 +80,7 @@ pub enum Family {
     Meta,
 }
 
-/// A page of at least this many bytes is read ahead, and does not displace what is cached.
+/// A page of at least this many bytes does not displace what is cached.
 pub const BULK_BYTES: usize = 2 * 1024 * 1024;
 
 /// What [`Engine::export`] makes, one run for each call of `next`.

@@ -16,7 +16,7 @@ use kvcore::backup::{Reader, Source};
 use tempfile::{TempDir, tempdir};
 
 use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
-use crate::secure::long;
+use crate::secure::{Secure, long};
 use crate::watches::thin;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -65,7 +65,8 @@ impl Sample {
     fn take() -> Sample {
         let (dir, node) = (tempdir().unwrap(), start(None, Some(4)).unwrap());
         let client = node.client().unwrap();
-        (0..100).for_each(|n| drop(put(&client, &format!("key {n}"), &n.to_string()).unwrap()));
+        (0..100)
+            .for_each(|n| assert!(put(&client, &format!("key {n}"), &n.to_string()).unwrap() > 0));
         for (key, bytes) in
             [(&b"\0\xff"[..], 0), (b"large", 3 << 20), (b"larger", api::limits::VALUE_BYTES)]
         {
@@ -160,6 +161,18 @@ fn a_restored_directory_starts_a_cluster_that_others_join() {
 }
 
 #[test]
+fn a_restore_from_a_cluster_with_tls_does_not_start_without_it() {
+    let (dir, secure) = (tempdir().unwrap(), Secure::start(1));
+    let (file, data) = (dir.path().join("backup"), dir.path().join("data"));
+    secure.admin().backup(file.clone(), patient()).wait().unwrap();
+    api::restore(file, data.clone(), RestoreOptions::default()).wait().unwrap();
+    assert!(start(Some(data.clone()), None).err().unwrap().message().contains("last ran with TLS"));
+    let mut options = secure.ca.node_options();
+    (options.data_dir, options.founding) = (Some(data), Founding::default());
+    Node::start_with(options).wait().unwrap().close().unwrap();
+}
+
+#[test]
 fn a_restored_ttl_expires() {
     let (dir, node) = (tempdir().unwrap(), start(None, None).unwrap());
     let (client, file) = (node.client().unwrap(), dir.path().join("backup"));
@@ -200,6 +213,9 @@ fn an_interrupted_online_restore_closes_the_cluster_until_it_is_repeated() {
         let read = client.get("key 1".into(), brief.clone()).wait().unwrap_err();
         let write = client.put("key 1".into(), "lost".into(), brief.clone()).wait().unwrap_err();
         [read, write].iter().all(|error| error.to_string().contains("being restored"))
+    });
+    eventually("health names it", || {
+        client.health(long()).wait().unwrap().concat().contains("being restored")
     });
 
     assert_eq!(client.restore(sample.file.clone(), online()).wait().unwrap(), sample.info);
@@ -293,7 +309,7 @@ fn a_backup_is_one_instant_for_transactions_and_plain_writes() {
         scope.spawn(move || {
             for round in rounds() {
                 (0..8).for_each(|n| {
-                    drop(put(client, &format!("in order {n}"), &format!("{round}")).unwrap())
+                    assert!(put(client, &format!("in order {n}"), &format!("{round}")).unwrap() > 0)
                 });
             }
         });
@@ -337,7 +353,7 @@ fn salvage_prefers_the_most_advanced_replica_and_reports_quorums() {
     eventually("all replicas have arrived", || client.health(long()).wait().unwrap().is_empty());
     assert!(api::salvage(&dirs).err().unwrap().message().contains("already open"));
     third.close().unwrap();
-    (0..20).for_each(|n| drop(put(&client, &format!("late {n}"), "v").unwrap()));
+    (0..20).for_each(|n| assert!(put(&client, &format!("late {n}"), "v").unwrap() > 0));
     second.close().unwrap();
     first.close().unwrap();
 

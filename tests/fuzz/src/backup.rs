@@ -75,6 +75,7 @@ fn written(mut input: Input) -> Vec<u8> {
         settings: ClusterConfig::default(),
         revision: REVISION,
         salvaged: input.flag(),
+        tls: false,
         access: Vec::new(),
     };
     writer.begin(header).unwrap();

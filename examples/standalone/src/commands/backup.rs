@@ -16,9 +16,9 @@ use kvcore::api::{
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::args::endpoints::Target;
-use crate::logging;
 use crate::output::{backup, progress_bar, report};
 use crate::signals::Listener;
+use crate::{logging, malloc};
 
 /// How soon a signal is noticed.
 const POLL: Duration = Duration::from_millis(50);
@@ -78,6 +78,7 @@ pub struct Restore {
 
 impl Restore {
     pub fn run(self) -> Result<ExitCode> {
+        malloc::reuse_large_blocks();
         let (bar, progress) = progress_bar::reported("restoring")?;
         let mut options = RestoreOptions::default();
         (options.partitions, options.replication_factor) =
@@ -87,7 +88,11 @@ impl Restore {
             Some(dir) => {
                 logging::begin("off")?;
                 let source = source(&self.src)?;
-                complete(|| api::restore(source, dir, options), &bar)?
+                let info = complete(|| api::restore(source, dir, options), &bar)?;
+                report::say(
+                    "Restored this backup. Start a node on the directory to create the new cluster, then let the others join it.",
+                );
+                info
             }
             None if is_stream(&self.src) => {
                 let message =
@@ -96,7 +101,12 @@ impl Restore {
             }
             None => {
                 let (client, _) = self.target.connect()?;
-                complete(|| client.restore(self.src, options), &bar)?
+                let info = complete(|| client.restore(self.src, options), &bar).map_err(|error| match error.kind() {
+                    Kind::Cancelled => Error::new(Kind::Cancelled, "the restore was interrupted; the cluster may refuse reads and writes until it is run again"),
+                    _ => error,
+                })?;
+                report::say("Restored this backup into the running cluster.");
+                info
             }
         };
         summarize(&info, self.json, false)
@@ -109,7 +119,9 @@ pub fn verify(path: &Path, json: bool) -> Result<ExitCode> {
     let (bar, progress) = progress_bar::reported("verifying")?;
     let verified = api::verify_backup(source(path)?, Some(progress)).wait();
     bar.finish_and_clear();
-    summarize(&verified?, json, false)
+    let info = verified?;
+    report::say("The backup is complete and intact.");
+    summarize(&info, json, false)
 }
 
 /// Whether a path stands for stdin or stdout.

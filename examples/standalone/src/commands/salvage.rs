@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use kvcore::api::{self, Result};
+use kvcore::api::{self, Error, Kind, Result, Survival};
 
 use super::backup::{destination, is_stream};
 use crate::logging;
@@ -18,6 +18,9 @@ pub struct Salvage {
     /// The backup file, or - for stdout. Without it, only the report is printed
     #[arg(long, value_name = "DEST")]
     out: Option<PathBuf>,
+    /// Write the backup even if the report says that data is MISSING or PARTIAL
+    #[arg(long)]
+    allow_missing: bool,
     /// Print one JSON object at the end: report, and backup (null without --out)
     #[arg(long)]
     json: bool,
@@ -31,6 +34,14 @@ impl Salvage {
         let salvage = api::salvage(&self.dirs)?;
         if !self.json {
             report::print_beside(&backup::salvage(salvage.report()), on_stdout)?;
+        }
+        let lost = |group: &api::SalvagedGroup| {
+            matches!(group.survival, Survival::Missing | Survival::Partial)
+        };
+        if destination.is_some() && !self.allow_missing && salvage.report().groups.iter().any(lost)
+        {
+            let message = "some data is missing from these directories, so nothing was written; name all survivors, or accept the loss with --allow-missing";
+            return Err(Error::new(Kind::InvalidArgument, message));
         }
         let (bar, progress) = progress_bar::reported("salvaging")?;
         let written = destination.map(|destination| salvage.write(destination, progress.as_ref()));

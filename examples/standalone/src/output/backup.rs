@@ -23,6 +23,7 @@ pub fn summary(info: &BackupInfo) -> String {
         ("omitted", format!("{} leased keys, locks and elections", info.omitted)),
         ("users", info.users.to_string()),
         ("partitions", info.partitions.to_string()),
+        ("replication factor", info.replication_factor.to_string()),
         ("highest revision", info.revision.to_string()),
         ("format", info.format.to_string()),
     ];
@@ -74,12 +75,12 @@ pub fn salvage(report: &SalvageReport) -> String {
         (count(Survival::Missing) + count(Survival::Partial), count(Survival::MayLackWrites));
     if missing > 0 {
         text += &format!(
-            "{missing} groups are MISSING or PARTIAL: that data is lost unless another directory or a backup has it\n"
+            "groups that are MISSING or PARTIAL: {missing}. That data is lost unless another directory or a backup has it\n"
         );
     }
     if behind > 0 {
         text += &format!(
-            "{behind} groups have no quorum here: their last acknowledged writes may be missing, and transactions may be applied in part\n"
+            "groups without a quorum here: {behind}. Their last acknowledged writes may be missing, and transactions may be applied in part\n"
         );
     }
     if missing + behind == 0 {

@@ -37,7 +37,7 @@ pub fn keys(verb: &'static str) -> Result<ProgressBar> {
 /// `Internal`; a bug.
 pub fn reported(verb: &'static str) -> Result<(ProgressBar, OnProgress)> {
     let bar = ProgressBar::no_length()
-        .with_style(style("{prefix} {wide_bar} {msg} in {elapsed}")?)
+        .with_style(style("{prefix} {wide_bar} {msg} ({elapsed})")?)
         .with_prefix(verb);
     let moved = bar.clone();
     let report = move |progress: Progress| {

@@ -70,8 +70,11 @@ impl View for RocksView {
         }
         let handle = handle(self.snapshot.borrow_owner(), family)?;
         let mut options = ReadOptions::default();
-        if measure.bytes >= BULK_BYTES {
+        if measure.bytes >= COPY_BYTES {
             read_once(&mut options);
+        } else if measure.bytes >= BULK_BYTES {
+            // Reading ahead in every file would read several times the page.
+            options.fill_cache(false);
         }
         options.set_iterate_lower_bound(range.start);
         options.set_iterate_upper_bound(range.end);

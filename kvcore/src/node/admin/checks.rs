@@ -62,6 +62,13 @@ pub(crate) async fn check(core: &Core, without: Option<NodeId>) -> Result<Vec<St
         problems.extend(list("partitions that would have no quorum", lost));
         return Ok(problems);
     }
+    problems.extend(
+        core.host
+            .replicas()
+            .iter()
+            .find_map(|replica| replica.check_restored().err())
+            .map(|error| error.to_string()),
+    );
     for member in state.members.values() {
         let problem = match pongs.get(&member.node) {
             None => "does not answer; start or remove it",

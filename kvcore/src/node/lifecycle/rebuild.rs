@@ -66,6 +66,7 @@ impl Rebuild {
     pub(crate) fn after(self, error: Error, options: &NodeOptions) -> Result<Rebuild> {
         match error.kind() {
             Kind::Corruption if options.rebuild && !self.peers.is_empty() => Ok(Rebuild { corruption: Some(error), ..self }),
+            Kind::Corruption if options.rebuild => Err(error.with("remedy", "rebuild also needs the addresses of other members in join (--join)")),
             Kind::Corruption => Err(error.with("remedy", "if the other nodes have a quorum, start this one with rebuild and join (--rebuild --join ADDRESS); otherwise see docs/recovery.md")),
             _ => Err(error),
         }

@@ -11,7 +11,7 @@ use crate::backup::{BackupInfo, Progress, Reader, RestoreOptions, Source};
 use crate::engine::{Batch, Engine, Family, keys};
 use crate::metadata::{Metadata, Policy, State};
 use crate::node::storage::directory::{
-    Directory, LOCK, LOG, PEERS, RESTORING, STATE, SUBDIRECTORIES, is_empty_dir,
+    Directory, LOCK, LOG, PEERS, RESTORING, STATE, SUBDIRECTORIES, TLS_REQUIRED, is_empty_dir,
 };
 use crate::node::storage::identity::{self, Identity, Place};
 use crate::partition::Importer;
@@ -47,7 +47,7 @@ pub fn restore(
     let dir = directory.path();
     let occupied = |name| dir.join(name).exists() && !is_empty_dir(&dir.join(name));
     if !dir.join(RESTORING).exists()
-        && SUBDIRECTORIES.into_iter().chain([identity::NAME, PEERS]).any(occupied)
+        && SUBDIRECTORIES.into_iter().chain([identity::NAME, PEERS, TLS_REQUIRED]).any(occupied)
     {
         let message =
             "the data directory already holds a node's data; restore into a new or empty directory";
@@ -77,7 +77,9 @@ pub fn restore(
 
 /// Durably removes what a restore writes.
 fn clear(dir: &Path) -> Result<()> {
-    for path in [identity::NAME, "identity.new", LOG, STATE].map(|name| dir.join(name)) {
+    for path in
+        [identity::NAME, "identity.new", TLS_REQUIRED, LOG, STATE].map(|name| dir.join(name))
+    {
         if path.is_dir() && !is_empty_dir(&path) {
             // With the dot, a linked directory is emptied too. A mount point stays.
             drop(fs::remove_dir_all(path.join(".")));
@@ -119,6 +121,9 @@ impl Plan {
         seam: &Seam,
         proceed: &dyn Fn(Progress) -> Result<()>,
     ) -> Result<BackupInfo> {
+        if reader.header().tls {
+            private_file().open(dir.join(TLS_REQUIRED))?;
+        }
         let engine = open_state(&dir.join(STATE))?;
         let mut importer = Importer::new(engine.clone(), self.config.partitions, self.revision)?;
         let (info, _) = reader.read_all(&mut |records, progress| {
@@ -172,8 +177,9 @@ fn open_state(dir: &Path) -> Result<Arc<dyn Engine>> {
     let options = RocksOptions {
         memory_limit: 256 << 20,
         max_open_files: 64,
+        // A quarter of them flush, which is most of the work.
+        background_jobs: 8,
         compaction_rate: 16 << 30,
-        ..RocksOptions::default()
     };
     Ok(Arc::new(DiskEngine::open(dir, options)?))
 }

@@ -13,6 +13,7 @@ use super::survivor::{Survivor, tolerate};
 use crate::backup::{BackupInfo, Destination, Header, Progress, Writer};
 use crate::engine::View;
 use crate::metadata::{self, State};
+use crate::node::storage::directory::TLS_REQUIRED;
 use crate::partition::{self, Export, Summary};
 use crate::types::config::ClusterConfig;
 use crate::types::transaction::AttemptId;
@@ -149,6 +150,7 @@ impl Salvage {
             settings,
             revision: summaries.iter().map(|summary| summary.revision).max().unwrap_or(0),
             salvaged: true,
+            tls: dirs.iter().any(|dir| dir.join(TLS_REQUIRED).exists()),
             access: state.policy.changes(),
         };
         let exports =
@@ -260,7 +262,7 @@ impl SalvageReport {
             });
         let partitions = partitions.max().unwrap_or(1);
         self.findings.push(format!(
-            "the metadata cannot be read, so users and roles are lost, and the partition count is assumed to be {partitions}"
+            "the metadata has no cluster settings, so the partition count is assumed to be {partitions}"
         ));
         ClusterConfig { partitions, ..ClusterConfig::default() }
     }

@@ -22,7 +22,7 @@ pub(crate) const LOCK: &str = "LOCK";
 /// An empty file: a restore into the directory has not finished.
 pub(crate) const RESTORING: &str = "distkv-restoring";
 /// An empty file: the node last ran with TLS required.
-const TLS_REQUIRED: &str = "distkv-tls-required";
+pub(crate) const TLS_REQUIRED: &str = "distkv-tls-required";
 
 /// The subdirectories whose contents belong to the node.
 pub(crate) const SUBDIRECTORIES: [&str; 6] =
@@ -106,7 +106,7 @@ impl Directory {
         {
             return Ok(());
         }
-        let message = "this node last ran with TLS; set tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
+        let message = "this node or the source of its backup last ran with TLS; set tls_dir (--tls-dir), or allow_plaintext to give everyone full access";
         Err(Error::new(Kind::InvalidArgument, message).with("data_dir", self.path.display()))
     }
 

@@ -90,6 +90,7 @@ fn measure(mib: u64, rate: u32, verdict: &mut Verdict) -> [f64; 2] {
     };
 
     let single = Cluster::of(&stage, 1, &[]);
+    sync();
     let load_one = load(&single);
     remove(single);
     let source = Cluster::of(&stage, 3, &[]);
@@ -140,6 +141,7 @@ fn back_up(cluster: &Cluster, file: &Path, rate: u32, verdict: &mut Verdict) -> 
     let client = patient(&endpoints);
     let writers = Writers { prefix: "steady/".into(), keys: 1000, value_bytes: VALUE, pace };
     settle(&pids);
+    sync();
     // Opens the connections and wakes quiescent partitions.
     writers.write(&client, rate.into());
 
@@ -170,6 +172,11 @@ fn back_up(cluster: &Cluster, file: &Path, rate: u32, verdict: &mut Verdict) -> 
     }
     verdict.at_most("peak RSS of backup, MiB", backup.peak_mib, MEMORY_MIB);
     backup
+}
+
+/// Keeps the writes and deletions of the set-up out of the next measurement.
+fn sync() {
+    assert!(Command::new("sync").status().unwrap().success());
 }
 
 /// Waits until the nodes together use less than a tenth of a core, or for [`SETTLE`].
@@ -238,4 +245,5 @@ fn text(path: &Path) -> &str {
 fn remove(mut cluster: Cluster) {
     cluster.kill_all();
     cluster.seats.iter().for_each(|seat| fs::remove_dir_all(&seat.data_dir).unwrap());
+    sync();
 }

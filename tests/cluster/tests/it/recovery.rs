@@ -60,7 +60,9 @@ fn snapshot(dir: &Path) -> BTreeMap<PathBuf, (u64, std::time::SystemTime)> {
     let mut all = BTreeMap::new();
     for path in fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
         let found = path.metadata().unwrap();
-        all.extend(found.is_dir().then(|| snapshot(&path)).unwrap_or_default());
+        if found.is_dir() {
+            all.extend(snapshot(&path));
+        }
         all.insert(path, (found.len(), found.modified().unwrap()));
     }
     all
@@ -266,8 +268,11 @@ fn a_corrupt_only_replica_keeps_serving_after_a_scrub_and_is_salvaged_in_part() 
     seat.ask_to_end("TERM");
     let (dir, out) =
         (seat.data_dir.display().to_string(), format!("--out={}/salvaged", stage.path().display()));
+    let refused = distkv(&["salvage", &dir, &out, "--json"]);
+    refused.assert_refused("InvalidArgument", &["--allow-missing"]);
     let salvaged: serde_json::Value =
-        serde_json::from_str(&distkv(&["salvage", &dir, &out, "--json"]).ok()).unwrap();
+        serde_json::from_str(&distkv(&["salvage", &dir, &out, "--json", "--allow-missing"]).ok())
+            .unwrap();
     assert_eq!(salvaged["report"]["groups"][1]["survival"], "partial", "{salvaged}");
     assert!(salvaged["report"]["findings"].to_string().contains("has lost its keys from"));
     // A sixteenth at the start and a quarter at the end are intact.

@@ -72,6 +72,7 @@ pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Resul
         settings: state.config.clone(),
         revision,
         salvaged: false,
+        tls: core.config.tls.is_enabled() && !core.config.allow_plaintext,
         access: state.policy.changes(),
     };
     let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
