@@ -30,7 +30,7 @@ pub fn keep_less() {
     }
 }
 
-/// Has glibc reuse large blocks instead of mapping each anew. A restore allocates and frees them at a high rate.
+/// Has glibc reuse large blocks instead of mapping new ones. A restore allocates and frees them at a high rate.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub(crate) fn reuse_large_blocks() {
     for setting in [libc::M_MMAP_THRESHOLD, libc::M_TRIM_THRESHOLD] {

@@ -122,8 +122,12 @@ fn draw(status: &api::Status, ring: Option<&RingStatus>, columns: usize) -> Stri
         ),
     ];
     let mut text: String = facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect();
-    if !status.stuck.is_empty() || status.metadata_leader.is_none() {
+    if !status.stuck.is_empty() {
         text.push_str("\nThere is no quorum. Start the stopped nodes; if their data is lost, see docs/recovery.md.\n");
+    } else if status.metadata_leader.is_none() {
+        text.push_str(
+            "\nThe metadata group has no leader. If this persists, see docs/recovery.md.\n",
+        );
     }
     if let Some(ring) = ring.filter(|ring| !ring.moves.is_empty()) {
         text.push('\n');
@@ -152,6 +156,7 @@ mod tests {
     fn known() -> api::Status {
         api::Status {
             node: "7".into(),
+            metadata_leader: Some("7".into()),
             replicas: 3,
             leaders: 1,
             durable: true,
@@ -169,6 +174,9 @@ mod tests {
         assert!(text.ends_with("moves under way     1\n"), "{text}");
         let text = draw(&api::Status { stuck: vec![3, 17], ..known() }, None, 80);
         assert!(text.contains("without majority    2: partitions 3, 17\n"), "{text}");
+        assert!(text.contains("There is no quorum"), "{text}");
+        let text = draw(&api::Status { metadata_leader: None, ..known() }, None, 80);
+        assert!(text.contains("docs/recovery.md") && !text.contains("no quorum"), "{text}");
         let read: api::Status = serde_json::from_str(&report::json(&known()).unwrap()).unwrap();
         assert_eq!(read, known());
     }

@@ -94,6 +94,12 @@ fn a_survivor_of_a_lost_quorum_is_salvaged_and_an_old_node_cannot_disturb_the_re
     cluster.replicas_of(0);
     run(&cluster.endpoints(), &["user", "add", "app"]);
     let dump = fill(&cluster, "logged", 200, 4);
+    eventually(TIMEOUT, "the survivor to lead a partition", || {
+        match cluster.seats[0].status()?.leaders {
+            0 => Err("it leads none".to_owned()),
+            _ => Ok(()),
+        }
+    });
     cluster.seats[1].kill();
     // Now every acknowledged write is on the survivor.
     eventually(TIMEOUT, "two nodes to serve", || {
@@ -106,9 +112,13 @@ fn a_survivor_of_a_lost_quorum_is_salvaged_and_an_old_node_cannot_disturb_the_re
     fs::rename(&cluster.seats[1].data_dir, &old.data_dir).unwrap();
 
     let survivor = cluster.seats[0].address.clone();
-    eventually(TIMEOUT, "status and errors to name the runbook", || {
-        let put = distkv(&["get", "key", "--endpoints", &survivor, "--timeout=1"]).stderr;
-        let both = [run(&survivor, &["status"]), put];
+    // A partition whose leader has died may report the failed connection to it instead.
+    let keys = cluster::partition_keys(8);
+    let mut keys = keys.iter().cycle();
+    eventually(TIMEOUT, "status and an error to name the runbook", || {
+        let get =
+            distkv(&["get", keys.next().unwrap(), "--endpoints", &survivor, "--timeout=1"]).stderr;
+        let both = [run(&survivor, &["status"]), get];
         both.iter().all(|text| text.contains("docs/recovery.md")).then_some(()).ok_or(both.concat())
     });
     let dir = cluster.seats[0].data_dir.clone();
