@@ -199,6 +199,14 @@ impl Core {
         }
     }
 
+    /// The error of a call to a group's leader. If that node is gone, the group may have lost its quorum.
+    pub(super) fn leader_failed(&self, leader: NodeId, error: Error) -> Error {
+        match error.kind() == Kind::Unavailable && !self.routable().contains(&leader) {
+            true => Error::no_leader("the last known leader is unreachable").because(error),
+            false => error,
+        }
+    }
+
     /// Gets a change decided, here or at the node that leads the metadata group.
     ///
     /// # Errors
@@ -221,7 +229,8 @@ impl Core {
             }
         };
         let propose = message::Propose { command: change.encode()? };
-        match self.pool.node(leader).call(request::Body::Propose(propose), timeout).await? {
+        let answer = self.pool.node(leader).call(request::Body::Propose(propose), timeout).await;
+        match answer.map_err(|error| self.leader_failed(leader, error))? {
             reply::Body::Proposed(proposed) => Decision::decode(&proposed.outcome)?.into_result(),
             _ => Err(Error::internal("unexpected reply type for a change")),
         }

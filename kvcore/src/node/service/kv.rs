@@ -219,7 +219,7 @@ pub(crate) async fn run(
     let onward = message::Execute { hops: execute.hops + 1, ..execute };
     let left = timeout.saturating_sub(begun.elapsed());
     let passed_on = core.pool.node(target).call(request::Body::Execute(onward), left).await;
-    match passed_on.map_err(ending)? {
+    match passed_on.map_err(|error| ending(core.leader_failed(target, error)))? {
         // Who answered what only a leader may answer leads, unless it knows better.
         reply::Body::Executed(mut executed) => {
             if executed.leader == 0 && !anywhere {

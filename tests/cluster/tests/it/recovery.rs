@@ -112,15 +112,18 @@ fn a_survivor_of_a_lost_quorum_is_salvaged_and_an_old_node_cannot_disturb_the_re
     fs::rename(&cluster.seats[1].data_dir, &old.data_dir).unwrap();
 
     let survivor = cluster.seats[0].address.clone();
-    // A partition whose leader has died may report the failed connection to it instead.
-    let keys = cluster::partition_keys(8);
-    let mut keys = keys.iter().cycle();
-    eventually(TIMEOUT, "status and an error to name the runbook", || {
-        let get =
-            distkv(&["get", keys.next().unwrap(), "--endpoints", &survivor, "--timeout=1"]).stderr;
-        let both = [run(&survivor, &["status"]), get];
-        both.iter().all(|text| text.contains("docs/recovery.md")).then_some(()).ok_or(both.concat())
+    let names_the_runbook =
+        |text: String| text.contains("docs/recovery.md").then_some(()).ok_or(text);
+    eventually(TIMEOUT, "status to name the runbook", || {
+        names_the_runbook(run(&survivor, &["status"]))
     });
+    for key in cluster::partition_keys(8) {
+        eventually(TIMEOUT, "each partition's error to name the runbook", || {
+            names_the_runbook(
+                distkv(&["get", &key, "--endpoints", &survivor, "--timeout=0.5"]).stderr,
+            )
+        });
+    }
     let dir = cluster.seats[0].data_dir.clone();
     let salvage = || distkv(&["salvage", dir.to_str().unwrap()]);
     salvage().assert_refused("InvalidArgument", &["in use"]);
