@@ -110,8 +110,17 @@ impl Attempt {
     /// Runs the backup in the process of the coordinator, and kills that process or cuts its power after a time.
     pub fn kill(&self, seat: &mut Seat, after: Duration, power: bool) -> Result<Ended, String> {
         let (report, node) = (Report::default(), seat.node().ok_or("the node is not up")?);
-        self.spawn(seat.host(), &report, move || node.client());
+        let used = node.clone();
+        self.spawn(seat.host(), &report, move || used.client());
         sleep_until(self.start + after);
+        // A node that has just left the cluster closes itself. `Closed` is expected of that one alone.
+        let refused = matches!(&report.0.lock().unwrap().result, Some(Err(error)) if error.kind() == Kind::Closed);
+        if refused && node.client().is_err() {
+            report.0.lock().unwrap().result =
+                Some(Err(Error::new(Kind::Unavailable, "the node has left")));
+        }
+        // Dropping the last handle would wait for the node's threads.
+        std::mem::forget(node);
         if power {
             seat.cut_power(false)
         } else {
