@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 
 use super::client::Client;
+use super::input::make_absolute;
 use super::op::Op;
 use super::options::CallOptions;
 use super::runtime::Runtime;
@@ -103,7 +104,8 @@ pub fn restore(
 /// different clusters; `Corruption` if no partition can be read; `Unsupported` if a newer version wrote one.
 #[cfg(feature = "rocksdb")]
 pub fn salvage(data_dirs: &[PathBuf]) -> Result<node::Salvage> {
-    node::Salvage::open(data_dirs, system::seam().clock.wall_ms())
+    let data_dirs: Vec<_> = data_dirs.iter().map(|dir| super::resolve_path(dir)).collect();
+    node::Salvage::open(&data_dirs, system::seam().clock.wall_ms())
 }
 
 /// Reads a backup. It reports its progress, and stops if that returns an error.
@@ -134,11 +136,4 @@ fn offline(mut source: Source, progress: Option<OnProgress>, work: Work) -> Op<B
         runtime.end(CLEANUP);
         result
     })
-}
-
-/// On the caller's thread, which may change its working directory as soon as the call returns.
-fn make_absolute(path: &mut PathBuf) {
-    if let Ok(absolute) = std::path::absolute(&*path) {
-        *path = absolute;
-    }
 }

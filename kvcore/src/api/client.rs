@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::fork;
+use super::input;
 use super::op::{Finish, Op};
 use super::options::{CallOptions, ClientOptions, ScanOptions};
 use super::runtime::{Runtime, enter};
@@ -19,7 +20,7 @@ use super::scan::Scan;
 use super::system;
 use crate::client::{self, Found, Router, Waiter, Way};
 use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
-use crate::types::config::{Credentials, check_address};
+use crate::types::config::Credentials;
 use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision};
 
 /// A value and the revision that wrote it.
@@ -104,8 +105,9 @@ struct Inner {
 }
 
 impl Client {
-    /// Connects a thin client to a cluster through any of the members at `endpoints` (`host:port`, several
-    /// separated by commas). The client discovers the other members and stays bound to that cluster.
+    /// Connects a thin client to a cluster through any of the members at `endpoints` (`host:port` or an
+    /// `http://` or `https://` URL, several separated by commas).
+    /// The client discovers the other members and stays bound to that cluster.
     ///
     /// # Errors
     /// `InvalidArgument` for an endpoint that does not parse; `Unavailable` if none answers within the connect
@@ -124,15 +126,17 @@ impl Client {
         options: ClientOptions,
         mut credentials: Credentials,
     ) -> Op<Client> {
-        credentials.tls.make_absolute();
-        let endpoints: Vec<String> =
-            endpoints.split(',').map(|endpoint| endpoint.trim().to_owned()).collect();
-        let valid = endpoints.iter().try_for_each(|endpoint| check_address(endpoint));
-        if let Err(error) =
-            valid.and_then(|()| options.limits.validate()).and_then(|()| credentials.validate())
-        {
-            return Op::ready(Err(error));
-        }
+        credentials.tls.paths().for_each(input::make_absolute);
+        let tls = credentials.tls.is_enabled();
+        let endpoints = endpoints.split(',').map(|endpoint| input::endpoint(endpoint, tls));
+        let valid = endpoints.collect::<Result<Vec<_>>>().and_then(|endpoints| {
+            options.limits.validate()?;
+            credentials.validate().map(|()| endpoints)
+        });
+        let endpoints = match valid {
+            Ok(endpoints) => endpoints,
+            Err(error) => return Op::ready(Err(error)),
+        };
         let runtime = match Runtime::shared() {
             Ok(runtime) => runtime,
             Err(error) => return Op::ready(Err(error)),
@@ -310,9 +314,9 @@ impl Client {
     /// [`Scan::next`].
     ///
     /// # Errors
-    /// `InvalidArgument` for a prefix together with a start or an end.
+    /// None at present; failures are reported by [`Scan::next`].
     pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
-        let query = options.query(self.0.timeout)?;
+        let query = options.query(self.0.timeout);
         Ok(Scan::new(self.clone(), self.0.client.clone(), query))
     }
 

@@ -12,7 +12,7 @@
 //!
 //! Files: `node` and `client` are the handles; `administration`, `backup`, `scan`, `transaction`, `update`, `expiry`, `lease`,
 //! `lock` and `watch` add operations;
-//! `op` and `callbacks` deliver results; `options`, `settings` and `settings_table` define options;
+//! `op` and `callbacks` deliver results; `options`, `settings`, `settings_table` and `input` define options;
 //! `runtime`, `system` and `fork` deal with threads and the host process.
 
 mod access;
@@ -24,6 +24,7 @@ mod expiry;
 #[allow(unsafe_code)]
 mod fork;
 mod handle;
+mod input;
 mod lease;
 mod lock;
 mod logs;
@@ -44,6 +45,7 @@ pub use backup::salvage;
 pub use backup::{restore, verify_backup};
 pub use client::{Changed, Client, Entry};
 pub use fork::Process;
+pub use input::{parse_duration, resolve_path};
 pub use lease::Lease;
 pub use lock::Lock;
 pub use logs::{LogLevel, LogRecord, Logs};

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::client::Client;
 use super::fork;
+use super::input;
 use super::op::{self, Op};
 use super::options::CallOptions;
 use super::runtime::Runtime;
@@ -84,16 +85,17 @@ impl Node {
     /// As [`start`](Node::start).
     pub fn start_with(mut config: NodeOptions) -> Op<Node> {
         config.start_timeout = config.start_timeout.min(LONGEST_START);
-        if let Err(error) = config.validate() {
+        let tls = config.tls.is_enabled();
+        let join = config.join.iter().map(|address| input::endpoint(address, tls));
+        let valid = join.collect::<Result<_>>().and_then(|join| {
+            config.join = join;
+            config.validate()
+        });
+        if let Err(error) = valid {
             return Op::ready(Err(error));
         }
-        // On the caller's thread: it may change its working directory as soon as this returns.
-        if let Some(dir) = &mut config.data_dir
-            && let Ok(absolute) = std::path::absolute(&*dir)
-        {
-            *dir = absolute;
-        }
-        config.tls.make_absolute();
+        config.data_dir.iter_mut().for_each(input::make_absolute);
+        config.tls.paths().for_each(input::make_absolute);
         fork::watch();
         if config.data_dir.is_some()
             && let Err(error) = fork::has_engine()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::{Query, behind};
+use crate::client::{Query, key_range};
 use crate::types::{Consistency, Error, Freshness, Kind, Limits, Result, Revision};
 
 /// Which replica serves a read.
@@ -74,7 +74,7 @@ impl CallOptions {
 /// Options of a scan.
 #[derive(Clone, Debug, Default)]
 pub struct ScanOptions {
-    /// Only keys with this prefix. Cannot be combined with `start` or `end`.
+    /// Only keys with this prefix. `start` and `end` narrow the range further.
     pub prefix: Option<Bytes>,
     /// Start of the range, inclusive. Default: unbounded.
     pub start: Option<Bytes>,
@@ -96,24 +96,10 @@ pub struct ScanOptions {
 
 impl ScanOptions {
     /// What is to be looked for.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for a prefix together with a start or an end.
-    pub(super) fn query(self, timeout: Duration) -> Result<Query> {
-        let (start, end) = match (self.prefix, self.start, self.end) {
-            (None, start, end) => (start.unwrap_or_default(), end),
-            (Some(prefix), None, None) => {
-                let end = behind(&prefix);
-                (prefix, end)
-            }
-            (Some(_), _, _) => {
-                return Err(Error::new(
-                    Kind::InvalidArgument,
-                    "a scan has a prefix, or a start and an end",
-                ));
-            }
-        };
-        Ok(Query {
+    pub(super) fn query(self, timeout: Duration) -> Query {
+        let (start, end) =
+            key_range(self.prefix.unwrap_or_default(), self.start.unwrap_or_default(), self.end);
+        Query {
             start,
             end,
             reverse: self.reverse,
@@ -124,7 +110,7 @@ impl ScanOptions {
                 nearest: self.prefer == Prefer::Nearest,
             },
             timeout: self.timeout.unwrap_or(timeout),
-        })
+        }
     }
 }
 
@@ -158,18 +144,29 @@ mod tests {
         let query = |prefix: &'static [u8]| {
             let options =
                 ScanOptions { prefix: Some(Bytes::from_static(prefix)), ..ScanOptions::default() };
-            let query = options.query(Duration::ZERO).unwrap();
+            let query = options.query(Duration::ZERO);
             (query.start.to_vec(), query.end.map(|end| end.to_vec()))
         };
         assert_eq!(query(b"ab"), (b"ab".to_vec(), Some(b"ac".to_vec())));
         assert_eq!(query(b"a\xFF\xFF"), (b"a\xFF\xFF".to_vec(), Some(b"b".to_vec())));
         assert_eq!(query(b"\xFF\xFF"), (b"\xFF\xFF".to_vec(), None));
         assert_eq!(query(b""), (b"".to_vec(), None));
-        let both = ScanOptions {
-            prefix: Some("a".into()),
-            end: Some("b".into()),
-            ..ScanOptions::default()
+    }
+
+    #[test]
+    fn a_start_and_an_end_narrow_a_prefix() {
+        let range = |start: &'static str, end: &'static str| {
+            let options = ScanOptions {
+                prefix: Some("b".into()),
+                start: Some(start.into()),
+                end: Some(end.into()),
+                ..ScanOptions::default()
+            };
+            let query = options.query(Duration::ZERO);
+            (query.start, query.end.unwrap())
         };
-        assert_eq!(both.query(Duration::ZERO).unwrap_err().kind(), Kind::InvalidArgument);
+        assert_eq!(range("b1", "b2"), ("b1".into(), "b2".into()));
+        assert_eq!(range("a", "z"), ("b".into(), "c".into()));
+        assert_eq!(range("d", "z"), ("d".into(), "c".into()));
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 
 use super::client::Client;
+use super::input::parse_duration;
 use super::op::Op;
 use super::options::ClientOptions;
 use super::settings_table::TABLE;
@@ -41,7 +42,7 @@ pub enum SettingType {
     Integer,
     /// A number such as `2.5`.
     Float,
-    /// A duration in seconds, such as `0.25`.
+    /// A duration in seconds, such as `0.25`, or with units, such as `250ms`.
     Seconds,
     /// A size such as `1048576` or `512MiB`.
     Bytes,
@@ -58,7 +59,7 @@ impl SettingType {
             Self::Bool => "true or false",
             Self::Integer => "an integer",
             Self::Float => "a number",
-            Self::Seconds => "a non-negative number of seconds",
+            Self::Seconds => "a non-negative number of seconds, or a duration such as 250ms",
             Self::Bytes => "a size such as 1048576 or 512MiB",
             Self::Addresses => "a list of HOST:PORT",
         }
@@ -71,7 +72,7 @@ impl SettingType {
             Self::Bool => SettingValue::Bool(text.parse().ok()?),
             Self::Integer => SettingValue::Integer(text.parse().ok()?),
             Self::Float => SettingValue::Float(text.parse().ok()?),
-            Self::Seconds => Duration::try_from_secs_f64(text.parse().ok()?).ok()?.into(),
+            Self::Seconds => parse_duration(text)?.into(),
             Self::Bytes => text.parse::<ByteSize>().ok()?.as_u64().into(),
             Self::Addresses => SettingValue::Addresses(
                 text.split_terminator(',').map(|address| address.trim().to_owned()).collect(),

@@ -162,7 +162,7 @@ impl Transaction {
         let attempt = self.attempt.clone();
         self.client.start(|_| async move {
             linearizable(options.consistency)?;
-            attempt.scan(options.query(std::time::Duration::ZERO)?).await
+            attempt.scan(options.query(std::time::Duration::ZERO)).await
         })
     }
 

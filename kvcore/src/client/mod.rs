@@ -40,7 +40,7 @@ pub use batcher::{Sending, Waiter};
 pub use operations::{Attempt, Client, Found, Way, revision};
 pub use renewal::Holder;
 pub use router::Router;
-pub use scan::{Pair, Query, Scan, behind};
+pub use scan::{Pair, Query, Scan, behind, key_range};
 pub use transaction::Transaction;
 #[doc(hidden)]
 pub use watch::rewrite_cursor;

@@ -377,6 +377,12 @@ fn detached(pair: &message::Pair) -> Pair {
     }
 }
 
+/// The start and end of the keys that have the prefix and lie in the range.
+pub fn key_range(prefix: Bytes, start: Bytes, end: Option<Bytes>) -> (Bytes, Option<Bytes>) {
+    let end = end.into_iter().chain(behind(&prefix)).min();
+    (start.max(prefix), end)
+}
+
 /// The first key behind that one.
 pub(super) fn just_behind(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()

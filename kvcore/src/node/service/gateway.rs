@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::dispatch::Handlers;
 use super::response_quota::Meter;
-use crate::client::{Attempt, Client, Found, Pair, Query, Scan, Way, behind};
+use crate::client::{Attempt, Client, Found, Pair, Query, Scan, Way, key_range};
 use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
 use crate::types::transaction::Part;
@@ -430,20 +430,7 @@ impl rpc::Front for Front {
 }
 
 fn query(request: message::ScanRequest, timeout: Duration) -> Result<Query> {
-    let ranged = !request.start.is_empty() || request.end.is_some();
-    if ranged && !request.prefix.is_empty() {
-        return Err(Error::new(
-            Kind::InvalidArgument,
-            "a scan has a prefix, or a start and an end",
-        ));
-    }
-    let (start, end) = match ranged {
-        true => (request.start, request.end),
-        false => {
-            let end = behind(&request.prefix);
-            (request.prefix, end)
-        }
-    };
+    let (start, end) = key_range(request.prefix, request.start, request.end);
     Ok(Query {
         start,
         end,

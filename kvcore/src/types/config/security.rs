@@ -30,15 +30,9 @@ impl TlsConfig {
         *self != TlsConfig::default()
     }
 
-    /// Makes the paths independent of the working directory. Symbolic links stay, since rotation may replace them.
-    pub(crate) fn make_absolute(&mut self) {
-        for path in
-            [&mut self.dir, &mut self.ca, &mut self.cert, &mut self.key].into_iter().flatten()
-        {
-            if let Ok(absolute) = std::path::absolute(&*path) {
-                *path = absolute;
-            }
-        }
+    /// The paths that are set.
+    pub(crate) fn paths(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        [&mut self.dir, &mut self.ca, &mut self.cert, &mut self.key].into_iter().flatten()
     }
 }
 
