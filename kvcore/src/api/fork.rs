@@ -13,6 +13,7 @@ use std::ffi::{c_int, c_void};
 use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use crate::types::os::NotInherited;
 use crate::types::{Error, Kind, Result};
 
 static WATCHING: Once = Once::new();
@@ -23,7 +24,7 @@ static ENGINE: AtomicU64 = AtomicU64::new(0);
 /// Begins to notice forks, once in a process.
 pub(super) fn watch() {
     WATCHING.call_once(|| {
-        // SAFETY: the handler only touches atomics and registers an exit handler, both allowed in the
+        // SAFETY: the handler only touches atomics and descriptors and registers an exit handler, all allowed in the
         // child of a fork; it is a function of this library, which is never unloaded.
         let failed = unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
         if failed != 0 {
@@ -86,11 +87,27 @@ pub(super) fn check(made_in: u64) -> Result<()> {
 
 extern "C" fn in_child() {
     GENERATION.fetch_add(1, Ordering::AcqRel);
+    release_descriptors();
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if ENGINE.load(Ordering::Acquire) != 0 {
         // SAFETY: `on_exit` takes a function of this shape and hands it the exit status; there is
         // nothing to be done if its table is full.
         unsafe { on_exit(leave, std::ptr::null_mut()) };
+    }
+}
+
+/// Points the inherited lock files and listening sockets at `/dev/null`, so that they end with the parent.
+fn release_descriptors() {
+    for descriptor in NotInherited::take_all() {
+        // SAFETY: these calls are allowed in the child of a fork. The descriptor stays open for the value that owns it.
+        unsafe {
+            let null = libc::open(c"/dev/null".as_ptr(), libc::O_RDONLY);
+            if null >= 0 {
+                libc::dup2(null, descriptor);
+                libc::fcntl(descriptor, libc::F_SETFD, libc::FD_CLOEXEC);
+                libc::close(null);
+            }
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use rand::rngs::{StdRng, SysRng};
 use rand::{Rng, SeedableRng};
 
 use super::fork;
-use crate::types::{Clock, Entropy, Seam};
+use crate::types::{Clock, Entropy, Seam, os};
 
 /// The machine's clocks and the operating system's randomness.
 #[derive(Debug)]
@@ -23,9 +23,7 @@ pub(super) fn seam() -> Seam {
 impl Clock for System {
     fn monotonic(&self) -> Duration {
         // Boot time, because it goes on while the machine sleeps: a lease must not.
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-        let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-        Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or(0))
+        os::boot_time()
     }
 
     fn wall_ms(&self) -> u64 {
@@ -34,10 +32,7 @@ impl Clock for System {
     }
 
     fn boot(&self) -> Option<u64> {
-        // Neither file is on a disk. A time namespace shifts the clock within one boot.
-        let mut origin = std::fs::read("/proc/sys/kernel/random/boot_id").ok()?;
-        origin.extend(std::fs::read("/proc/self/timens_offsets").unwrap_or_default());
-        Some(xxhash_rust::xxh3::xxh3_64(&origin))
+        os::boot_id()
     }
 }
 

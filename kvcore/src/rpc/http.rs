@@ -15,6 +15,7 @@ use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::types::Result;
+use crate::types::os::NotInherited;
 
 /// Beyond this many connections the oldest is closed, so idle ones cannot block a probe.
 const CONNECTIONS: usize = 32;
@@ -34,6 +35,7 @@ pub trait Monitored: Send + Sync + 'static {
 
 /// Serves until it is dropped.
 pub(super) async fn serve(listener: TcpListener, node: Arc<dyn Monitored>) {
+    let _registration = NotInherited::new(&listener);
     let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
     loop {
         let Ok((tcp, _)) = listener.accept().await else {

@@ -10,10 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::FallocateFlags;
-use rustix::io::{Errno, retry_on_intr};
-
-use crate::types::os::private_file;
+use crate::types::os::{allocate, private_file};
 use crate::types::{Bug, planted};
 
 /// What the operating system counts a file's blocks in, in bytes.
@@ -174,11 +171,7 @@ impl DiskFile for File {
             // Some file systems want free space even to be told to allocate what is allocated.
             return Ok(());
         }
-        let mode = FallocateFlags::empty();
-        match retry_on_intr(|| rustix::fs::fallocate(self, mode, 0, size)) {
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => fill(self, known.len(), size),
-            result => Ok(result?),
-        }
+        if allocate(self, size)? { Ok(()) } else { fill(self, known.len(), size) }
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -10,7 +10,7 @@ use super::corruption::DAMAGED;
 use super::identity::{self, Identity};
 use super::space::{RESERVE, is_reserve};
 use crate::types::config::NodeOptions;
-use crate::types::os::{PinnedPath, create_private_dir, private_file};
+use crate::types::os::{LockFile, PinnedPath, create_private_dir, private_file};
 use crate::types::{Error, Kind, NodeId, Result};
 use crate::wal;
 
@@ -31,7 +31,7 @@ pub(crate) const SUBDIRECTORIES: [&str; 6] =
 /// A data directory that no other process uses as long as this lives.
 pub(crate) struct Directory {
     path: PathBuf,
-    _lock: File,
+    _lock: LockFile,
 }
 
 impl Directory {
@@ -40,19 +40,10 @@ impl Directory {
     /// # Errors
     /// `InvalidArgument` if another process uses it or it cannot be made, `StorageFull`.
     pub(crate) fn lock(path: &Path) -> Result<Directory> {
-        let unusable = |error: std::io::Error| {
-            let error = Error::from(error);
-            match error.kind() {
-                Kind::StorageFull => error,
-                _ => Error::new(Kind::InvalidArgument, "the data directory cannot be used")
-                    .because(error),
-            }
-            .with("data_dir", path.display())
-        };
-        make_durable(path).map_err(unusable)?;
-        let path = &resolve(path).map_err(unusable)?;
+        let path = &create(path)?;
+        let unusable = |error| unusable(error, path);
         check_collisions(path)?;
-        let lock = private_file().open(path.join(LOCK)).map_err(unusable)?;
+        let lock = LockFile::new(private_file().open(path.join(LOCK)).map_err(unusable)?);
         take(&lock, path)?;
         // What a crash has left there may have its name in memory only, as an identity that was just written.
         File::open(path).and_then(|dir| dir.sync_all()).map_err(unusable)?;
@@ -72,6 +63,7 @@ impl Directory {
         }
         match File::open(path.join(LOCK)) {
             Ok(lock) => {
+                let lock = LockFile::new(lock);
                 take(&lock, path)?;
                 Ok(Some(Directory { path: path.to_owned(), _lock: lock }))
             }
@@ -134,6 +126,20 @@ impl Directory {
     }
 }
 
+/// Makes a data directory if it is missing, and returns its resolved path.
+pub(super) fn create(path: &Path) -> Result<PathBuf> {
+    make_durable(path).and_then(|()| resolve(path)).map_err(|error| unusable(error, path))
+}
+
+pub(super) fn unusable(error: std::io::Error, path: &Path) -> Error {
+    let error = Error::from(error);
+    match error.kind() {
+        Kind::StorageFull => error,
+        _ => Error::new(Kind::InvalidArgument, "the data directory cannot be used").because(error),
+    }
+    .with("data_dir", path.display())
+}
+
 /// Makes a directory and those above it, as far as they are not there, and their names durable: a node
 /// whose directory a power failure takes away would begin as another one.
 fn make_durable(path: &Path) -> std::io::Result<()> {
@@ -174,7 +180,7 @@ fn take(lock: &File, path: &Path) -> Result<()> {
                 } else {
                     "in use by another process"
                 };
-                let remedy = "close the node that uses it or choose another directory";
+                let remedy = "close the node that uses it or choose another directory, or open it as a shared store everywhere (shared=True, open_shared)";
                 Error::new(
                     Kind::InvalidArgument,
                     format!("the data directory is {cause}; {remedy}"),

@@ -32,6 +32,7 @@ use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::security::{Remote, Security};
 use crate::types::Result;
 use crate::types::access::Principal;
+use crate::types::os::NotInherited;
 
 /// The pause after the system refused to accept, for want of descriptors, say.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -78,6 +79,7 @@ impl Acceptor {
     /// Accepts connections until it is stopped, then waits for them to end.
     pub(super) async fn run(self: Arc<Self>, listener: TcpListener) {
         let (admission, restricted) = (Admission::new(), self.transport.security.is_restricted());
+        let registration = NotInherited::new(&listener);
         let (mut tasks, mut pending, mut failing) = (JoinSet::new(), VecDeque::new(), false);
         loop {
             while tasks.try_join_next().is_some() {}
@@ -121,7 +123,7 @@ impl Acceptor {
                 tokio::task::yield_now().await;
             }
         }
-        drop(listener);
+        drop((registration, listener));
         while tasks.join_next().await.is_some() {}
     }
 

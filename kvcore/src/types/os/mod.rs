@@ -1,12 +1,18 @@
 //! Small operating system helpers that several layers share. The only part of `types` that does I/O.
 //!
 //! - `files` creates private files, replaces files atomically, and detects a directory that was moved.
+//! - `inheritance` keeps locks and ports out of forked children.
+//! - `platform` holds the calls that differ between operating systems.
 //! - `resources` reads the limits on memory and file descriptors.
 //!
 //! All calls may block, and none changes a setting of the host process.
 
 mod files;
+mod inheritance;
+mod platform;
 mod resources;
 
 pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_file};
+pub(crate) use inheritance::{LockFile, NotInherited};
+pub(crate) use platform::{allocate, boot_id, boot_time};
 pub(crate) use resources::{cgroup_memory, descriptor_limit, reserved_descriptors};
