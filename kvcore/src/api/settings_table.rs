@@ -150,8 +150,8 @@ pub(super) static TABLE: &[Setting] = &[
     Setting {
         name: "disk_reserve",
         value_name: "BYTES",
-        help: "Bytes reserved for recovery from a full disk, at most a sixteenth of the file \
-               system; 0 for none",
+        help: "Limit of the space reserved for recovery from a full disk, which grows with the \
+               data up to a sixteenth of the file system; 0 for none",
         default: "256MiB",
         scope: SettingScope::Node,
         apply: Apply::Bytes(|s, v| s.node.storage.disk_reserve = v),

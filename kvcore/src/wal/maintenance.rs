@@ -161,9 +161,10 @@ impl Keeper {
     /// Sees to it that there is a spare.
     fn prepare(&mut self) {
         let wanted = self.shared.room.wanted();
-        let size = self.shared.options.segment_bytes.max(wanted.unwrap_or_default());
+        let needed = wanted.unwrap_or_default();
+        let size = self.shared.segment_size().max(needed);
         let asked = std::mem::replace(&mut self.asked, Instant::now());
-        if self.shared.segments.has_spare(size) {
+        if self.shared.segments.has_spare(needed) {
             return self.shared.room.found(size);
         }
         let usual = self.shared.options.hurry_bytes as f64 * asked.elapsed().as_secs_f64();
@@ -240,6 +241,9 @@ impl Keeper {
 
     /// Frees what can be freed.
     fn tidy(&mut self) -> Result<()> {
+        if self.shared.remove_large_spares()? {
+            self.prepare();
+        }
         while !self.shared.keeper.stopped() {
             if self.shared.keeper.take_prepare() {
                 self.prepare();
@@ -273,8 +277,9 @@ impl Keeper {
             // It would take what is left for what must be written.
             return false;
         }
-        let sparse = here.saturating_mul(SPARSE) < oldest.size.max(options.segment_bytes);
-        let bound = options.garbage_bound();
+        let size = self.shared.segment_size();
+        let sparse = here.saturating_mul(SPARSE) < oldest.size.max(size);
+        let bound = options.garbage_bound(size);
         let stirred = ledger.churn().saturating_sub(oldest.churn) > bound / STIRRED;
         sparse || (stirred && self.shared.garbage() > bound)
     }
@@ -306,8 +311,10 @@ impl Keeper {
         if entries.is_empty() && marks.is_empty() {
             return Ok(false);
         }
-        for mark in marks {
-            self.wait(|done| log.copy_mark(mark, segment, done))?;
+        // Queued together so that they share batches: with one each, the padding would leave their new segment sparse.
+        let copy = |mark| Keeper::start(|done| log.copy_mark(mark, segment, done));
+        for outcome in marks.into_iter().map(copy).collect::<Vec<_>>() {
+            self.finish(&outcome)?;
         }
         let (wanted, homes): (Vec<_>, Vec<_>) = entries.into_iter().unzip();
         let records = match fetch(&self.shared.segments, group.tag, &wanted) {
@@ -331,15 +338,24 @@ impl Keeper {
         self.wait(|done| shared.barrier(done))
     }
 
-    /// Makes a call and waits for its outcome. The writer may be waiting for room meanwhile.
+    /// Makes a call and waits for its outcome.
     fn wait(&mut self, call: impl FnOnce(super::Done)) -> Result<()> {
+        self.finish(&Keeper::start(call))
+    }
+
+    fn start(call: impl FnOnce(super::Done)) -> mpsc::Receiver<Result<()>> {
         let (sender, receiver) = mpsc::sync_channel(1);
         call(Box::new(move |result| {
-            // There is room for one, and the receiver waits below.
+            // There is room for one, and the receiver waits for it.
             if sender.try_send(result).is_err() {
                 tracing::debug!("the log maintenance thread stopped waiting for the sync");
             }
         }));
+        receiver
+    }
+
+    /// Waits for the outcome of a call. The writer may be waiting for room meanwhile.
+    fn finish(&mut self, receiver: &mpsc::Receiver<Result<()>>) -> Result<()> {
         loop {
             match receiver.recv_timeout(RETRY) {
                 Ok(result) => return result,
@@ -354,7 +370,7 @@ impl Keeper {
 
     /// How many bytes to write again at once.
     fn portion(&self) -> usize {
-        PORTION_BYTES.min(self.shared.options.segment_bytes / 8) as usize
+        PORTION_BYTES.min(self.shared.segment_size() / 8) as usize
     }
 
     /// Frees a segment. Its name must be gone for good before that of a younger one, and before the file
@@ -381,7 +397,9 @@ impl Keeper {
     /// Gives a segment's file the name of a spare, if it can be one.
     fn recycle(&mut self, segment: &Segment) -> Result<Option<Spare>> {
         let (spares, _) = self.shared.segments.spares();
-        if segment.size != self.shared.options.segment_bytes || spares >= SPARES {
+        let size = self.shared.segment_size();
+        let most = if size < self.shared.options.segment_bytes { 1 } else { SPARES };
+        if segment.size != size || spares >= most {
             return Ok(None);
         }
         let path = self.next_spare_path();

@@ -277,3 +277,54 @@ fn a_log_in_a_hurry_writes_no_zeroes_ahead() {
     assert!(filled(u64::MAX));
     assert!(!filled(0));
 }
+
+fn growing() -> Options {
+    Options { segment_bytes: 64 << 10, min_segment_bytes: 4096, ..small() }
+}
+
+#[test]
+fn segments_grow_with_the_live_bytes_and_shrink_on_request() {
+    let disk = FakeDisk::default();
+    let wal = open(&disk, growing());
+    let log = wal.log(tag(1)).unwrap();
+    wal.establish().unwrap();
+    assert_eq!(wal.usage().bytes, 4096);
+    let last = fill(&wal, &log, 12);
+    wait(|done| log.purge(position(1, last), done)).unwrap();
+    until_calm(&disk, &wal);
+    assert_eq!(wal.segment_size(), growing().segment_bytes);
+    assert!(wal.usage().spare_bytes >= growing().segment_bytes);
+    wal.shrink();
+    until_calm(&disk, &wal);
+    assert_eq!((wal.segment_size(), wal.usage().spare_bytes), (4096, 4096));
+}
+
+#[test]
+fn reopening_a_small_log_does_not_accumulate_segments() {
+    let disk = FakeDisk::default();
+    for index in 1..=30 {
+        let wal = open(&disk, growing());
+        let log = wal.log(tag(1)).unwrap();
+        let size = if index == 1 { 1000 } else { 0 };
+        wait(|done| log.append(records(1, index..=index, size), done)).unwrap();
+        until_calm(&disk, &wal);
+        assert!(wal.usage().segments <= 4, "{:?}", wal.usage());
+        assert_eq!(all(&log).len() as u64, index);
+        wal.close().unwrap();
+    }
+}
+
+#[test]
+fn rewriting_the_marks_of_many_empty_groups_ends() {
+    let disk = FakeDisk::default();
+    let wal = open(&disk, growing());
+    for group in 1..=16 {
+        let log = wal.log(tag(group)).unwrap();
+        wait(|done| log.append(records(1, 1..=1, 100), done)).unwrap();
+        wait(|done| log.save_vote(Bytes::from_static(b"vote"), done)).unwrap();
+        wait(|done| log.purge(position(1, 1), done)).unwrap();
+    }
+    wal.shrink();
+    until_calm(&disk, &wal);
+    assert!(wal.usage().segments <= 2, "{:?}", wal.usage());
+}

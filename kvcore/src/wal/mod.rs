@@ -29,6 +29,8 @@
 //! growing fast: syncing small batches into an existing file is nearly twice as fast as extending
 //! one.
 //!
+//! Segments start small and grow with the live bytes, so that a small store takes little disk space.
+//!
 //! A segment is fully allocated before use, so a full disk is detected at preallocation, where it
 //! loses no data and does not fail the log (`space`). Preallocation starts when the current segment
 //! is a quarter full. That leaves three quarters for queued records, votes, truncations and purges.
@@ -63,6 +65,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::{self, JoinHandle, ThreadId};
 use std::time::Duration;
@@ -71,7 +74,7 @@ use parking_lot::Mutex;
 
 use crate::types::{Error, Kind, Result};
 
-use batch::Op;
+use batch::{ALIGNMENT, Op};
 use disk::Disk;
 use group::{Contents, Effect, Group};
 use maintenance::{Keeper, Signals};
@@ -126,6 +129,10 @@ struct Shared {
     options: Options,
     queue: Queue,
     segments: Segments,
+    /// The largest segment size since the log was opened or shrunk.
+    grown_to: AtomicU64,
+    /// How many groups there have been at most.
+    group_count: AtomicU64,
     ledger: Arc<Ledger>,
     room: Room,
     keeper: Signals,
@@ -165,19 +172,22 @@ impl Wal {
     /// As [`Wal::open`].
     pub fn open_on(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<Wal> {
         options.check()?;
-        let found = recovery::recover(&*disk, dir, options.segment_bytes)?;
+        let found =
+            recovery::recover(&*disk, dir, options.segment_size(0)..=options.segment_bytes)?;
         let ledger = Arc::new(Ledger::default());
         let group = |(tag, mut contents): (Tag, Contents)| {
             contents.enter(ledger.clone());
             (tag, Arc::new(Group::new(tag, contents)))
         };
-        let groups = found.groups.into_iter().map(group).collect();
+        let groups: HashMap<_, _> = found.groups.into_iter().map(group).collect();
         let shared = Arc::new(Shared {
             disk,
             dir: dir.to_owned(),
             queue: Queue::new(options.batch_bytes, options.queue_bytes),
             options,
             segments: Segments::new(found.segments, found.spares, found.next_segment),
+            grown_to: AtomicU64::default(),
+            group_count: AtomicU64::new(groups.len() as u64),
             ledger,
             room: Room::default(),
             keeper: Signals::default(),
@@ -185,6 +195,7 @@ impl Wal {
         });
         // Of what was found, anything may be garbage that was never tidied up.
         shared.ledger.stir(shared.segments.total().1);
+        shared.remove_large_spares()?;
         let writer = Writer::new(shared.clone(), found.next_segment, found.next_sequence);
         let keeper = Keeper::new(shared.clone(), found.next_spare);
         let writer = spawn("distkv-wal", move || writer.run())?;
@@ -210,6 +221,7 @@ impl Wal {
         let mut groups = shared.groups.lock();
         let new = || Arc::new(Group::new(tag, Contents::blank(shared.ledger.clone())));
         let group = groups.entry(tag).or_insert_with(new).clone();
+        shared.group_count.fetch_max(groups.len() as u64, Ordering::Relaxed);
         Ok(Log::new(shared.clone(), group))
     }
 
@@ -245,6 +257,22 @@ impl Wal {
         shared.segments.rest().saturating_sub(shared.queue.bytes() as u64)
     }
 
+    /// The size of the segment that is being written, in bytes.
+    pub fn active_size(&self) -> u64 {
+        self.owner.shared.segments.active_size()
+    }
+
+    /// The size of the next segment, in bytes.
+    pub fn segment_size(&self) -> u64 {
+        self.owner.shared.segment_size()
+    }
+
+    /// Returns to the segment size that suits the live bytes, and frees larger spare files in the background.
+    pub fn shrink(&self) {
+        self.owner.shared.grown_to.store(0, Ordering::Release);
+        self.owner.shared.keeper.tidy();
+    }
+
     /// Sees to it that there is a segment on disk, so that a log that was never written to can be told from
     /// one that was lost. Blocks.
     ///
@@ -267,7 +295,7 @@ impl Wal {
                         Kind::StorageFull,
                         "no disk space for the log; free some space",
                     )
-                    .with("bytes", shared.options.segment_bytes)
+                    .with("bytes", shared.segment_size())
                     .with("directory", shared.dir.display()));
                 }
                 Err(RecvTimeoutError::Disconnected) => {
@@ -354,6 +382,24 @@ impl Shared {
     /// All groups, at this moment.
     fn groups(&self) -> Vec<Arc<Group>> {
         self.groups.lock().values().cloned().collect()
+    }
+
+    /// The size of the next segment. It does not follow purges, so that a busy log keeps recycling its files.
+    fn segment_size(&self) -> u64 {
+        // Each group's marks are rewritten in padded batches, which must not count as excess garbage.
+        let padding = self.group_count.load(Ordering::Relaxed) * (4 * ALIGNMENT) as u64;
+        let size = self.options.segment_size(self.ledger.bytes() + padding);
+        self.grown_to.fetch_max(size, Ordering::AcqRel).max(size)
+    }
+
+    /// Removes the spares that were made for a larger log, and returns whether there were any.
+    fn remove_large_spares(&self) -> Result<bool> {
+        let (sizes, mut found) = (self.segment_size() + 1..=self.options.segment_bytes, false);
+        while let Some(spare) = self.segments.take_spare_within(&sizes) {
+            self.disk.remove(&spare.path)?;
+            found = true;
+        }
+        Ok(found)
     }
 
     /// Bytes of the segments that are neither alive nor still to be written.

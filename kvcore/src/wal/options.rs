@@ -10,9 +10,12 @@ const MIB: usize = 1 << 20;
 /// How large the parts of the log may grow.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The size of a segment file in bytes, 4 KiB to 1 GiB. A batch that is larger gets a segment of
+    /// The full size of a segment file in bytes, 4 KiB to 1 GiB. A batch that is larger gets a segment of
     /// its own. Default 64 MiB. It may change from one opening to the next.
     pub segment_bytes: u64,
+    /// The size of a segment while the log is small. Segments grow with the live bytes, up to `segment_bytes`.
+    /// Default: all segments have the full size.
+    pub min_segment_bytes: u64,
     /// A new segment file is filled with zeroes ahead of its time, which makes the sync of small batches faster, unless the
     /// log grows by so many bytes a second: then the disk has better to do. Default 8 MiB.
     pub hurry_bytes: u64,
@@ -41,6 +44,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             segment_bytes: 64 * MIB as u64,
+            min_segment_bytes: u64::MAX,
             hurry_bytes: 8 * MIB as u64,
             cache_bytes: 64 * MIB,
             queue_bytes: 64 * MIB,
@@ -53,9 +57,16 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The garbage that there may be, in bytes.
-    pub(super) fn garbage_bound(&self) -> u64 {
-        self.garbage_bytes.max(2 * self.segment_bytes)
+    /// The garbage that there may be, in bytes, while segments have this size.
+    pub(super) fn garbage_bound(&self, segment_size: u64) -> u64 {
+        let least = 2 * segment_size;
+        if segment_size < self.segment_bytes { least } else { self.garbage_bytes.max(least) }
+    }
+
+    /// The segment size for a log with this many live bytes.
+    pub(super) fn segment_size(&self, live_bytes: u64) -> u64 {
+        let size = live_bytes.checked_next_power_of_two().unwrap_or(u64::MAX);
+        size.max(self.min_segment_bytes).min(self.segment_bytes)
     }
 
     pub(super) fn check(&self) -> Result<()> {

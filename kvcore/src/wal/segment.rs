@@ -5,6 +5,7 @@
 //! them there is ignored. A file gets a segment name only once its header is durable.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -197,6 +198,12 @@ impl Segments {
         (known.by_number.len(), known.by_number.values().map(|segment| segment.size).sum())
     }
 
+    /// The size of the active segment; 0 before the first write.
+    pub fn active_size(&self) -> u64 {
+        let known = self.known.read();
+        known.by_number.get(&known.active).map_or(0, |segment| segment.size)
+    }
+
     /// Bytes of the active segment that are not written yet.
     pub fn rest(&self) -> u64 {
         self.rest.load(Ordering::Relaxed)
@@ -209,8 +216,13 @@ impl Segments {
 
     /// Takes a spare of at least that size.
     pub fn take_spare(&self, size: u64) -> Option<Spare> {
+        self.take_spare_within(&(size..=u64::MAX))
+    }
+
+    /// Takes a spare of one of these sizes.
+    pub fn take_spare_within(&self, sizes: &RangeInclusive<u64>) -> Option<Spare> {
         let mut spares = self.spares.lock();
-        let at = spares.iter().position(|spare| spare.size >= size)?;
+        let at = spares.iter().position(|spare| sizes.contains(&spare.size))?;
         spares.remove(at)
     }
 

@@ -255,8 +255,7 @@ impl Writer {
     /// Makes the next segment, with room for a batch of that many bytes; `None` when the log was closed
     /// before the disk had room.
     fn begin_segment(&mut self, bytes: u64) -> Result<Option<Active>> {
-        let needed = DATA_START + bytes + STAMP_BYTES;
-        let size = self.shared.options.segment_bytes.max(needed);
+        let size = DATA_START + bytes + STAMP_BYTES;
         loop {
             let finds = self.shared.room.finds();
             let file = unless_full(self.take_file(size))?;
@@ -281,7 +280,7 @@ impl Writer {
         }
     }
 
-    /// A file that a segment can be made of, all its bytes allocated.
+    /// A file of at least that size that a segment can be made of, all its bytes allocated.
     fn take_file(&self, size: u64) -> Result<Spare> {
         let Shared { disk, dir, segments, .. } = &*self.shared;
         let spare = match segments.take_spare(size) {
@@ -289,7 +288,7 @@ impl Writer {
             None => {
                 let path = fresh_path(dir, self.next_segment);
                 let file = disk.create(&path).map_err(|error| failed(error, "creating", &path))?;
-                Spare { file, path, size }
+                Spare { file, path, size: size.max(self.shared.segment_size()) }
             }
         };
         if let Err(error) = spare.file.allocate(spare.size) {

@@ -9,6 +9,7 @@ mod backups;
 mod cluster;
 mod conditions;
 mod coordination_service;
+mod disk_usage;
 mod errors;
 mod expiry;
 mod full;

@@ -177,6 +177,8 @@ fn quiet() -> Options {
     options.set_keep_log_file_num(3);
     options.set_max_log_file_size(4 * MIB);
     options.set_max_manifest_file_size(16 * MIB);
+    // The default is 4 MiB, more than all other files of a small store.
+    options.set_manifest_preallocation_size(MIB / 16);
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);
     options

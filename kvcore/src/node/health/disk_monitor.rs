@@ -26,6 +26,7 @@ pub(crate) async fn run(core: Arc<Core>, mut keeper: Keeper) {
         let storage = core.storage.clone();
         let looked = tokio::task::spawn_blocking(move || {
             storage.check_in_place()?;
+            keeper.fit(&storage);
             keeper.look(full);
             Ok::<_, Error>(keeper)
         });

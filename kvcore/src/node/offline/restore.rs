@@ -130,10 +130,8 @@ impl Plan {
             importer.import(records).and_then(|()| proceed(progress))
         })?;
 
-        let options = wal::Options {
-            segment_bytes: StorageConfig::default().log_segment(),
-            ..Default::default()
-        };
+        let options =
+            wal::Options { segment_bytes: StorageConfig::MIN_LOG_SEGMENT, ..Default::default() };
         let (wal, mut batch) = (Wal::open(&dir.join(LOG), options)?, Batch::new());
         let node = Identity::new(seam).node;
         let partitions = (0..self.config.partitions).map(PartitionId);

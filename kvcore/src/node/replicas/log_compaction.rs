@@ -9,6 +9,8 @@
 //! - Beyond an eighth of the budget, only entries that a lagging replica needs are kept.
 //! - Entries for a follower that is slower than the log grows are kept until the budget is exceeded
 //!   by a quarter. It then gets a snapshot.
+//! - A log that has stopped growing and is larger than the state is flushed and purged, so that a
+//!   small store takes little disk space.
 //! - On a full disk almost nothing is kept.
 //! - Unreadable entries are purged as soon as the state includes them, because they keep later
 //!   segments from being freed. So are entries that are no longer replicated, because a follower
@@ -21,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::node::context::Core;
 use crate::node::storage::space::Level;
-use crate::raft::{Group, Weight};
+use crate::raft::{Group, Weight, blocking};
 use crate::types::NodeId;
 
 /// How often it is looked at what the logs take.
@@ -43,6 +45,10 @@ const UNWRITTEN: u64 = 2;
 const PARTS: u64 = 64;
 /// A log of that many bytes is left alone when the disk is full: there is little to win.
 const LITTLE: u64 = 64 * 1024;
+/// The log counts as idle if it has grown by less than [`SMALL`] in this time.
+const IDLE: Duration = Duration::from_secs(5);
+/// An idle log of this size is not worth a flush.
+const SMALL: u64 = 512 * 1024;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -52,6 +58,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     // The least that the logs have held since all that they hold was written out: what has come since is
     // all that writing out again could be good for.
     let mut written = 0;
+    let mut sample = (Instant::now(), 0);
     loop {
         tokio::time::sleep(PERIOD).await;
         let full = core.space.level() > Level::Plenty;
@@ -79,7 +86,13 @@ pub(crate) async fn run(core: Arc<Core>) {
                 group.outrun(group.weight().bytes / 2);
             }
         }
-        let due = held > written + unwritten(budget, core.node);
+        let mut due = held > written + unwritten(budget, core.node);
+        if durable && !full && sample.0.elapsed() >= IDLE {
+            if held.abs_diff(sample.1) < SMALL {
+                due |= shrink(&core, held).await && held > written + SMALL;
+            }
+            sample = (Instant::now(), held);
+        }
         if (due || !needless.is_empty()) && flushed.elapsed() >= FLUSH {
             let engine = core.storage.engine();
             match tokio::task::spawn_blocking(move || engine.flush()).await {
@@ -93,6 +106,20 @@ pub(crate) async fn run(core: Arc<Core>) {
             flushed = Instant::now();
         }
     }
+}
+
+/// Purges an idle log that is larger than the state. Returns whether it still is, so that a flush would help.
+async fn shrink(core: &Core, held: u64) -> bool {
+    let mut excessive = false;
+    if held > SMALL {
+        let storage = core.storage.clone();
+        if blocking(move || storage.state_bytes()).await.is_ok_and(|state| held > state) {
+            trim(core, 0, What::Common).await;
+            excessive = burden(core.storage.log_weight()) > SMALL;
+        }
+    }
+    core.storage.shrink_log();
+    excessive
 }
 
 /// How much may come to the logs before the engine is told to write out its tables.

@@ -266,6 +266,28 @@ impl Storage {
         }
     }
 
+    /// Approximate size of the flushed state.
+    pub(super) fn state_bytes(&self) -> Result<u64> {
+        let size = |family| self.engine.approximate_bytes(family, Vec::new()..vec![u8::MAX; 8]);
+        Ok(size(Family::Data)?.saturating_add(size(Family::Meta)?))
+    }
+
+    /// Disk space needed to flush the log into the state, compact the state, and start a segment.
+    pub(super) fn working_space(&self) -> Result<u64> {
+        let state = self.state_bytes()?;
+        Ok(match &*self.logs.read() {
+            Logs::Disk(wal) => 2 * (state + wal.usage().live_bytes) + wal.segment_size(),
+            Logs::Memory { .. } => 0,
+        })
+    }
+
+    /// See [`Wal::shrink`].
+    pub(super) fn shrink_log(&self) {
+        if let Logs::Disk(wal) = &*self.logs.read() {
+            wal.shrink();
+        }
+    }
+
     /// Whether the log has no room for its next segment.
     pub(super) fn log_is_full(&self) -> bool {
         matches!(&*self.logs.read(), Logs::Disk(wal) if wal.is_full())
@@ -275,7 +297,7 @@ impl Storage {
     /// to what makes room.
     pub(super) fn log_left(&self) -> u64 {
         match &*self.logs.read() {
-            Logs::Disk(wal) => wal.left().saturating_sub(self.config.log_segment() / RESERVED),
+            Logs::Disk(wal) => wal.left().saturating_sub(wal.active_size() / RESERVED),
             Logs::Memory { .. } => u64::MAX,
         }
     }
@@ -436,6 +458,7 @@ fn wal_options(
     let cache = usize::try_from(config.memory_limit / LOG_CACHE).unwrap_or(usize::MAX);
     wal::Options {
         segment_bytes: config.log_segment(),
+        min_segment_bytes: StorageConfig::MIN_LOG_SEGMENT,
         garbage_bytes: config.log_budget / 2,
         cache_bytes: usual.cache_bytes.min(cache),
         sequence: sequence.clone(),

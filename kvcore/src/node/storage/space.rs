@@ -5,6 +5,9 @@
 //! they free any. At [`Level::Out`] the log cannot allocate a segment, and the node stops following
 //! too. Reads continue at both levels. Once the reserve and a margin fit again, the node recreates
 //! the reserve and accepts writes.
+//!
+//! The reserve grows with the data, up to its limit. The thresholds for free space depend on the
+//! limit alone, because they must cover the writes between two polls.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -12,13 +15,12 @@ use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use rustix::io::Errno;
+use rustix::fs::statvfs;
 use tokio::sync::watch;
 
 use super::Storage;
 use crate::types::config::StorageConfig;
-use crate::types::os::private_file;
+use crate::types::os::{allocate, private_file};
 use crate::types::{Error, Kind, Result};
 
 /// The file of what is held back.
@@ -27,6 +29,8 @@ pub(crate) const RESERVE: &str = "reserve";
 const SHARE: u64 = 16;
 /// Room is low when less is free than one in so many bytes of what is held back.
 const LOW: u64 = 4;
+/// The reserve of an empty store: enough to restart on a full disk.
+const SMALLEST: u64 = 3 * 1024 * 1024;
 
 /// How much room there is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -87,6 +91,8 @@ pub(crate) struct Keeper {
 /// What is held back.
 struct Reserve {
     path: PathBuf,
+    limit: u64,
+    /// The size that the data needs, at most `limit`.
     wanted: u64,
     /// Whether allocation has no effect here. Then `wanted` bytes are kept free instead.
     unallocatable: Cell<bool>,
@@ -113,8 +119,17 @@ impl Keeper {
         let (sender, level) = watch::channel(Level::Plenty);
         let (of_room, room) = watch::channel(None);
         let mut keeper = Keeper { reserve, level: sender, room: of_room, silent: false };
+        keeper.fit(storage);
         keeper.look(false);
         Ok((keeper, Space { level, room }))
+    }
+
+    /// Adapts the size of the reserve to the data. The next look applies it. Blocks.
+    pub(crate) fn fit(&mut self, storage: &Storage) {
+        // A failed engine cannot tell its size, and does not grow.
+        if let (Some(reserve), Ok(needed)) = (&mut self.reserve, storage.working_space()) {
+            reserve.fit(needed);
+        }
     }
 
     /// Looks at the room there is. Blocks, for as long as it takes to allocate the reserve.
@@ -148,25 +163,41 @@ impl Keeper {
 impl Reserve {
     fn of(dir: &Path, config: &StorageConfig) -> Result<Reserve> {
         let (_, size) = room(dir)?;
+        let limit = config.disk_reserve.min(size / SHARE);
         Ok(Reserve {
             path: dir.join(RESERVE),
-            wanted: config.disk_reserve.min(size / SHARE),
+            limit,
+            wanted: limit.min(SMALLEST),
             unallocatable: Cell::default(),
         })
     }
 
+    /// Grows in powers of two, and shrinks only once a quarter suffices, so that the file is seldom resized.
+    fn fit(&mut self, needed: u64) {
+        let size = match needed <= SMALLEST {
+            true => SMALLEST,
+            false => needed.checked_next_power_of_two().unwrap_or(u64::MAX),
+        };
+        if size > self.wanted || needed <= self.wanted / 4 {
+            self.wanted = size.min(self.limit);
+        }
+    }
+
     fn look_before_opening(&self) -> Result<()> {
         let (free, _) = room(self.path.parent().unwrap_or(Path::new(".")))?;
-        if free > self.wanted / LOW { Ok(()) } else { release(&self.path) }
+        if free > self.limit / LOW { Ok(()) } else { release(&self.path) }
     }
 
     fn look(&self) -> Result<Level> {
         let dir = self.path.parent().unwrap_or(Path::new("."));
         let (free, _) = room(dir)?;
         let held = held(&self.path)?;
-        let low = self.wanted / LOW;
+        let low = self.limit / LOW;
         if held >= self.wanted {
             if free > low {
+                if held > self.wanted && is_reserve(&self.path) {
+                    private_file().open(&self.path)?.set_len(self.wanted)?;
+                }
                 return Ok(Level::Plenty);
             }
             // Now it is needed. It may be gone already if somebody cleared up by hand.
@@ -183,10 +214,10 @@ impl Reserve {
         Ok(Level::Low)
     }
 
-    /// What is free beyond the reserve, whether or not that is held back just now.
+    /// What is free beyond the full reserve, whether or not that is held back just now.
     fn room(&self) -> Result<u64> {
         let (free, _) = room(self.path.parent().unwrap_or(Path::new(".")))?;
-        let lacking = self.wanted.saturating_sub(held(&self.path)?);
+        let lacking = self.limit.saturating_sub(held(&self.path)?);
         Ok(free.saturating_sub(lacking))
     }
 
@@ -197,16 +228,16 @@ impl Reserve {
             return Ok(true);
         }
         let file = private_file().open(&self.path).map_err(at_path)?;
-        match fallocate(&file, FallocateFlags::empty(), 0, self.wanted) {
-            Ok(()) if held(&self.path)? >= self.wanted => Ok(true),
+        match allocate(&file, self.wanted) {
+            Ok(true) if held(&self.path)? >= self.wanted => Ok(true),
             // Copy-on-write file systems may report success and leave the file sparse.
-            Ok(()) | Err(Errno::OPNOTSUPP) => {
+            Ok(_) => {
                 self.unallocatable.set(true);
                 release(&self.path).map(|()| true)
             }
             Err(error) => {
                 release(&self.path)?;
-                let error = at_path(error.into());
+                let error = at_path(error);
                 if error.kind() == Kind::StorageFull { Ok(false) } else { Err(error) }
             }
         }

@@ -5,7 +5,7 @@ use super::*;
 const MIB: u64 = 1 << 20;
 
 fn reserve(dir: &Path, wanted: u64) -> Reserve {
-    Reserve { path: dir.join(RESERVE), wanted, unallocatable: Cell::default() }
+    Reserve { path: dir.join(RESERVE), limit: wanted, wanted, unallocatable: Cell::default() }
 }
 
 #[test]
@@ -84,5 +84,16 @@ fn a_foreign_file_is_neither_extended_nor_released() {
     for wanted in [MIB, u64::MAX / 2] {
         reserve(dir.path(), wanted).look().unwrap();
         assert_eq!(fs::read(dir.path().join(RESERVE)).unwrap(), b"mine");
+    }
+}
+
+#[test]
+fn the_reserve_follows_the_data_up_to_its_limit() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut reserve = reserve(dir.path(), 32 * MIB);
+    for (needed, size) in [(99, 32), (1, 3), (5, 8), (3, 8), (9, 16), (99, 32), (9, 32), (2, 3)] {
+        reserve.fit(needed * MIB);
+        assert_eq!(reserve.look().unwrap(), Level::Plenty);
+        assert_eq!(held(&reserve.path).unwrap(), size * MIB, "for {needed} MiB");
     }
 }

@@ -20,8 +20,8 @@ pub struct StorageConfig {
     /// The other half allows for segments being freed only as a whole. An in-memory node uses half
     /// of its memory limit if that is less. 64 MiB to 1 TiB. Default: 1 GiB.
     pub log_budget: u64,
-    /// Bytes of disk reserved for flushes and compaction when the disk is full, capped at a
-    /// sixteenth of the file system. 0, or 1 MiB to 1 TiB. Default: 256 MiB.
+    /// The most bytes of disk reserved for flushes and compaction when the disk is full, capped at a
+    /// sixteenth of the file system. The reserve grows with the data. 0, or 1 MiB to 1 TiB. Default: 256 MiB.
     pub disk_reserve: u64,
     /// Rate limit for all outgoing snapshots together, in bytes per second. 1 MiB to 4 GiB.
     /// Default: 16 MiB.
@@ -76,7 +76,10 @@ impl StorageConfig {
         budget / 2
     }
 
-    /// The size of a log segment: 4 to 64 MiB. The log needs many segments, because one is reused
+    /// The size of a log segment while the log is small.
+    pub(crate) const MIN_LOG_SEGMENT: u64 = MIB;
+
+    /// The full size of a log segment: 4 to 64 MiB. The log needs many segments, because one is reused
     /// only when all of its contents are obsolete.
     pub fn log_segment(&self) -> u64 {
         (self.log_budget / 64).clamp(4 * MIB, 64 * MIB)

@@ -17,6 +17,7 @@ pub(super) mod replay;
 pub(super) mod scan;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,7 +46,11 @@ pub(super) struct Recovered {
 /// # Errors
 /// `Corruption`, naming the file and the offset; `Unsupported` when a newer version wrote the log;
 /// what the file system says.
-pub(super) fn recover(disk: &dyn Disk, dir: &Path, segment_bytes: u64) -> Result<Recovered> {
+pub(super) fn recover(
+    disk: &dyn Disk,
+    dir: &Path,
+    spare_sizes: RangeInclusive<u64>,
+) -> Result<Recovered> {
     let at_dir = |error: std::io::Error| Error::from(error).with("directory", dir.display());
     disk.create_dir(dir).map_err(at_dir)?;
     let names = list(disk, dir)?;
@@ -56,7 +61,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, segment_bytes: u64) -> Result
         harden(&found.segment, last, scanned.next_sequence)?;
     }
     let last_number = found.last().map_or(0, |found| found.segment.number);
-    let spares = open_spares(disk, dir, &names, segment_bytes, found.is_empty())?;
+    let spares = open_spares(disk, dir, &names, &spare_sizes, found.is_empty())?;
     let next_spare = names.iter().filter_map(|name| parse_name(name, "free")).max();
     disk.sync_dir(dir).map_err(at_dir)?;
     let mut groups = HashMap::new();
@@ -98,7 +103,7 @@ fn open_spares(
     disk: &dyn Disk,
     dir: &Path,
     names: &[String],
-    size: u64,
+    sizes: &RangeInclusive<u64>,
     fresh: bool,
 ) -> Result<VecDeque<Spare>> {
     let mut spares = VecDeque::new();
@@ -107,7 +112,8 @@ fn open_spares(
         if let Some(number) = parse_name(name, "free") {
             let path = spare_path(dir, number);
             let file = disk.open(&path)?;
-            if !fresh && spares.len() < SPARES && file.size()? == size {
+            let size = file.size()?;
+            if !fresh && spares.len() < SPARES && sizes.contains(&size) {
                 spares.push_back(Spare { file, path, size });
             } else {
                 disk.remove(&path)?;

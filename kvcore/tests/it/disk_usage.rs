@@ -1,0 +1,55 @@
+//! A store's disk usage follows its data.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use kvcore::api::{Node, NodeConfig};
+
+use crate::cluster::{eventually, get, put};
+use crate::secure::long;
+
+const MIB: u64 = 1 << 20;
+const SMALL: u64 = 8 * MIB;
+
+fn usage(path: &Path) -> u64 {
+    let own = path.metadata().map_or(0, |found| found.blocks() * 512);
+    let inside = path.read_dir().into_iter().flatten().flatten();
+    own + inside.map(|entry| usage(&entry.path())).sum::<u64>()
+}
+
+fn start(dir: &Path) -> Node {
+    Node::start(NodeConfig { data_dir: Some(dir.into()), ..NodeConfig::default() }).wait().unwrap()
+}
+
+#[test]
+fn a_small_store_stays_small_however_often_it_is_opened() {
+    let dir = tempfile::tempdir().unwrap();
+    let value = "x".repeat(20_000);
+    for round in 0..15 {
+        let node = start(dir.path());
+        put(&node.client().unwrap(), &format!("key/{round}"), &value).unwrap();
+        eventually("the directory is small", || usage(dir.path()) < SMALL);
+        node.close().unwrap();
+    }
+    assert_eq!(get(&start(dir.path()).client().unwrap(), "key/0").unwrap(), Some(value));
+}
+
+#[test]
+fn the_reserve_grows_with_the_log_and_both_shrink_when_overwrites_stop() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(dir.path());
+    let (client, reserve) = (node.client().unwrap(), dir.path().join("reserve"));
+    assert!((MIB..=4 * MIB).contains(&usage(&reserve)));
+    for round in 0..200 {
+        client.put("key".into(), vec![round; 100_000].into(), long()).wait().unwrap();
+    }
+    eventually("the reserve grows", || usage(&reserve) >= 32 * MIB);
+    eventually("the reserve shrinks", || usage(&reserve) <= 4 * MIB);
+    drop(client);
+    node.close().unwrap();
+    // The last segment keeps its size until another one replaces it.
+    let node = start(dir.path());
+    eventually("the directory is small", || usage(dir.path()) < SMALL);
+    let entry = node.client().unwrap().get("key".into(), long()).wait().unwrap().unwrap();
+    assert_eq!(entry.value, vec![199; 100_000]);
+}
