@@ -94,6 +94,9 @@ pub trait Front: CoordinationFront {
         call: Call,
     ) -> Reply<message::DeletePrefixResponse>;
 
+    /// The node's status and the members.
+    fn status(&self, call: Call) -> Reply<message::GetStatusResponse>;
+
     /// What is asked of the cluster as a whole, as over a link.
     fn ask(&self, request: request::Body, call: Call) -> Answer;
 }

@@ -60,6 +60,7 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("distkv.v1.Coordination.RevokeLease", r#"{"lease": 1}"#, AnyWrite),
     // Its key begins with `_locks/`.
     ("distkv.v1.Coordination.Lock", r#"{"name": "a2V5", "ttl_ms": 100}"#, Admin),
+    ("distkv.v1.Cluster.GetStatus", "{}", User),
     ("distkv.v1.Cluster.Describe", "{}", User),
     ("distkv.v1.Cluster.Routes", "{}", User),
     ("distkv.v1.Cluster.Plan", "{}", Admin),

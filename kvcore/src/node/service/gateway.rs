@@ -13,7 +13,9 @@ use tokio::time::Instant;
 
 use super::dispatch::Handlers;
 use super::response_quota::Meter;
+use super::typed_status;
 use crate::client::{Attempt, Client, Found, Pair, Query, Scan, Way, key_range};
+use crate::node::admin::ring_status::parse;
 use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
 use crate::types::transaction::Part;
@@ -422,6 +424,15 @@ impl rpc::Front for Front {
                 page.and_then(|page| handler.authorize(&origin, &mut request).map(|_| page))
             })
             .boxed()
+    }
+
+    fn status(&self, call: Call) -> Reply<message::GetStatusResponse> {
+        let answer = self.ask(message::Describe { ring: false }.into(), call);
+        async move {
+            let described = message::Described::try_from(answer.await?)?;
+            parse(&described.json).map(typed_status::response)
+        }
+        .boxed()
     }
 
     fn ask(&self, request: request::Body, call: Call) -> Answer {

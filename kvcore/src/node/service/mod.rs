@@ -5,6 +5,7 @@
 //! - `transactions` runs two-phase commit.
 //! - `backup` serves backups and restores.
 //! - `gateway` serves the public gRPC API.
+//! - `typed_status` builds its status messages.
 //! - `response_quota` accounts for the memory of its responses.
 
 mod audit;
@@ -17,3 +18,4 @@ mod join;
 pub(super) mod kv;
 pub(super) mod response_quota;
 pub(super) mod transactions;
+mod typed_status;

@@ -11,8 +11,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::Stream;
 use futures::future::BoxFuture;
+use futures::{Stream, StreamExt, TryStreamExt};
 use tokio::time::{Instant, Sleep};
 use tonic::body::Body;
 use tonic::codegen::{Body as _, Service, http};
@@ -21,6 +21,7 @@ use tonic::{Code, Status};
 
 use super::sending::{Encoded, Sending};
 use super::status::status;
+use super::{PREFIX, QUESTION, gzip};
 use crate::rpc::gateway::Call;
 use crate::types::{Budget, Error, Kind, Result, Room, limits};
 
@@ -33,8 +34,6 @@ const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 const SPARE: Duration = Duration::from_millis(100);
 /// About what a call takes beside its request and answer, in bytes.
 const CALL: usize = 4 * 1024;
-/// What stands before a message: whether it is compressed, and its length.
-const PREFIX: usize = 5;
 /// How long a request may stop coming.
 const STALLED: Duration = Duration::from_secs(10);
 
@@ -64,8 +63,23 @@ impl Service<http::Request<Body>> for Gate {
 
     // Tonic's own deadline begins when this returns, so that ours is never the later one.
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let compressed = match gzip::take_encoding(request.headers_mut()) {
+            Ok(compressed) => compressed,
+            Err(error) => return Box::pin(std::future::ready(Ok(status(&error).into_http()))),
+        };
         let budget = self.budget.as_ref().filter(|_| is_ours(request.uri().path()));
         let Some(budget) = budget else {
+            if compressed {
+                request = request.map(|body| {
+                    let chunks = AxumBody::new(body).into_data_stream();
+                    let chunks = chunks.map_err(|error| Status::from_error(error.into_inner()));
+                    Body::new(AxumBody::from_stream(gzip::decompress(
+                        chunks.boxed(),
+                        QUESTION,
+                        None,
+                    )))
+                });
+            }
             let answer = self.routes.call(request);
             return Box::pin(async move { answer.await.map(of_link) });
         };
@@ -77,7 +91,17 @@ impl Service<http::Request<Body>> for Gate {
         let origin = request.extensions_mut().remove().unwrap_or_default();
         request.extensions_mut().insert(Call { origin, deadline, said, room: Arc::clone(&room) });
         let held = Arc::clone(&room);
-        let request = request.map(|body| AxumBody::from_stream(Receiving::new(body, room)));
+        let request = request.map(|body| {
+            let chunks = Receiving::new(body, room.clone());
+            match compressed {
+                true => AxumBody::from_stream(gzip::decompress(
+                    chunks.boxed(),
+                    limits::MESSAGE_BYTES,
+                    Some(room),
+                )),
+                false => AxumBody::from_stream(chunks),
+            }
+        });
         let answer = self.routes.call(request);
         Box::pin(async move {
             Ok(match tokio::time::timeout_at(end, answer).await {

@@ -10,6 +10,7 @@
 //!   connections.
 //! - `services` implements the public RPCs, `admission` their admission control, and `status` their
 //!   errors.
+//! - `gzip` decompresses requests.
 //! - `keepalive` detects silent peers.
 //! - `sending` keeps memory reserved until a message is sent.
 
@@ -25,6 +26,7 @@ pub(super) mod client;
 mod connection;
 mod connection_limit;
 mod dns;
+mod gzip;
 mod keepalive;
 mod listener;
 mod sending;
@@ -49,6 +51,10 @@ const WINDOWS: [u32; 2] = [1024 * 1024, 16 * 1024 * 1024];
 const HTTP_FRAME: u32 = 128 * 1024;
 /// The largest packet: one message and what frames it.
 const PACKET: usize = limits::MESSAGE_BYTES + 512 * 1024;
+/// What stands before a message: whether it is compressed, and its length.
+const PREFIX: usize = 5;
+/// The largest request to the health and reflection services, in bytes.
+const QUESTION: usize = 16 * 1024;
 
 /// The window of each connection and stream of a process that holds requests of so many bytes at once.
 pub(super) fn window(inflight_bytes: usize) -> u32 {

@@ -21,7 +21,7 @@ use super::keepalive::{PING, PING_ANSWER};
 use super::listener::{Acceptor, LinkOrigin, Transport};
 use super::sending::{Packets, packets};
 use super::services::Plain;
-use super::{HTTP_FRAME, Incoming, Outgoing, PACKET};
+use super::{HTTP_FRAME, Incoming, Outgoing, PACKET, QUESTION};
 use crate::rpc::gateway::Front;
 use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::message::cluster_server::ClusterServer;
@@ -35,8 +35,6 @@ use crate::types::{Error, Kind, Result, limits};
 const STREAMS: u32 = 4096;
 /// Headers of a request, in bytes.
 const HEADERS: u32 = 16 * 1024;
-/// A question about health or about what there is to be called, in bytes.
-const QUESTION: usize = 16 * 1024;
 
 /// Takes each link that comes in.
 pub(in crate::rpc) type Accept =

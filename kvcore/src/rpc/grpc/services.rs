@@ -203,6 +203,13 @@ impl Plain {
 
 #[tonic::async_trait]
 impl Cluster for Plain {
+    async fn get_status(
+        &self,
+        request: Request<message::GetStatusRequest>,
+    ) -> Result<Response<message::GetStatusResponse>, Status> {
+        answer(self.0.status(opened(request)?.1).await)
+    }
+
     async fn describe(
         &self,
         request: Request<message::Describe>,
