@@ -94,8 +94,8 @@ pub extern "C" fn distkv_options_set_prefer(
     })
 }
 
-/// Scan or watch: only keys with this prefix (copied, at most 16 KiB, empty for all keys). Cannot be combined with
-/// the start or end of a scan, or the key of a watch. Default for a scan: all keys.
+/// Scan or watch: only keys with this prefix (copied, at most 16 KiB, empty for all keys). The start and end of a
+/// scan narrow it further. Cannot be combined with the key of a watch. Default for a scan: all keys.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
 #[unsafe(no_mangle)]

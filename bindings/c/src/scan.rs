@@ -42,8 +42,7 @@ struct Page {
 ///                only.
 /// @param scan    Receives the scan, NULL on failure. Free it with distkv_scan_free, before or after the client;
 ///                once that is closed, distkv_scan_next returns DISTKV_CLOSED as soon as it needs another page.
-/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as a prefix together with a start), DISTKV_CLOSED,
-/// DISTKV_FORKED, DISTKV_INTERNAL. Thread-safe.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_INTERNAL. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_scan(
     client: *const distkv_client,

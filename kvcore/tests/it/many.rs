@@ -211,7 +211,7 @@ fn a_scan_says_which_revision_it_found() {
     assert_eq!(found.iter().map(|pair| pair.revision).collect::<Vec<_>>(), [put]);
     let both =
         ScanOptions { prefix: Some("a".into()), start: Some("a".into()), ..ScanOptions::default() };
-    assert_eq!(client.scan(both).err().unwrap().kind(), Kind::InvalidArgument);
+    assert_eq!(client.scan(both).unwrap().next().wait().unwrap(), found);
     client.close();
     let closed = client.scan(ScanOptions::default()).unwrap().next().wait();
     assert_eq!(closed.unwrap_err().kind(), Kind::Closed);

@@ -220,6 +220,8 @@ fn a_client_that_asks_what_there_is_can_do_everything() {
             .flat_map(|page| page["pairs"].as_array().unwrap().iter().map(|pair| &pair["key"]))
             .collect();
         assert_eq!(keys, ["Yg==", "YQ=="]);
+        let narrowed = json!({"prefix": "Yg==", "start": "YQ==", "keysOnly": true});
+        assert_eq!(one.one("Scan", narrowed).await.unwrap()["pairs"][0]["key"], "Yg==");
         assert!(one.one("Describe", json!({})).await.unwrap()["json"].is_string());
         assert_eq!(one.one("Routes", json!({})).await.unwrap()["partitions"], 8);
     });
@@ -531,7 +533,6 @@ fn what_makes_no_sense_gets_a_status_and_harms_nobody() {
         };
         let invalid = || (Code::InvalidArgument, "INVALID_ARGUMENT".to_owned());
         assert_eq!(code("Get", json!({"key": ""})).await, invalid());
-        assert_eq!(code("Scan", json!({"prefix": "YQ==", "start": "YQ=="})).await, invalid());
         let unknown = code("Get", json!({"key": KEY, "consistency": 9})).await;
         assert_eq!(unknown, (Code::Unimplemented, "UNSUPPORTED".to_owned()));
         let too_large = || (Code::OutOfRange, "TOO_LARGE".to_owned());

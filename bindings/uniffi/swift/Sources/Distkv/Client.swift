@@ -96,7 +96,7 @@ public final class Client: Sendable {
         return try await call { try await self.handle.delete(key: key, options: options, cancel: $0) }
     }
 
-    /// All keys that begin with `prefix`, or that lie from `start` on and before `end`, in the order of their bytes. It is
+    /// All keys that begin with `prefix` and that lie from `start` on and before `end`, in the order of their bytes. It is
     /// read page by page as it is iterated over, each time anew. Each page of a partition is of one moment of that
     /// partition, but for large values, which are read when their turn comes; a key that is there all along comes exactly
     /// once.

@@ -124,8 +124,7 @@ class ClientTest {
         assertEquals(names.takeLast(2).reversed(), db.scan(prefix, reverse = true).take(2).toList().map { it.key.decodeToString() })
         assertEquals(10, db.scan(prefix, limit = 10, keysOnly = true).count { (_, value) -> value.isEmpty() })
         assertEquals(1, db.scan(start = "scan/1000".bytes(), end = "scan/1001".bytes()).count())
-        val error = assertThrows<DistkvException.InvalidArgument> { db.scan(prefix, end = prefix).toList() }
-        assertEquals("a scan has a prefix, or a start and an end", error.message)
+        assertEquals(2, db.scan(prefix, start = "scan/3998".bytes()).count())
     }
 
     @Test
