@@ -86,7 +86,7 @@ pub fn restore(
 ) -> Op<BackupInfo> {
     make_absolute(&mut data_dir);
     fork::watch();
-    if let Err(error) = fork::has_engine() {
+    if let Err(error) = super::node::check_storage().and_then(|()| fork::has_engine()) {
         return Op::ready(Err(error));
     }
     let progress = options.progress.clone();

@@ -17,6 +17,7 @@ use super::op::{Finish, Op};
 use super::options::{CallOptions, ClientOptions, ScanOptions};
 use super::runtime::{Runtime, enter};
 use super::scan::Scan;
+use super::shared::Participant;
 use super::system;
 use crate::client::{self, Found, Router, Waiter, Way};
 use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
@@ -102,6 +103,8 @@ struct Inner {
     /// Keeps the threads of thin clients going until the client is closed; a node's client runs on
     /// those of the node.
     runtime: Mutex<Option<Arc<Runtime>>>,
+    /// For a shared store: the thread that runs the node or waits to.
+    participant: Mutex<Option<Participant>>,
 }
 
 impl Client {
@@ -141,9 +144,7 @@ impl Client {
             Ok(runtime) => runtime,
             Err(error) => return Op::ready(Err(error)),
         };
-        let handle = runtime.handle().clone();
-        Op::spawn(&handle.clone(), async move {
-            let seam = system::seam();
+        Op::spawn(&runtime.handle().clone(), async move {
             let security = Security {
                 tls: Certificates::load(&credentials.tls, None).await?,
                 token: credentials.token.map(|token| token.trim().into()),
@@ -153,7 +154,7 @@ impl Client {
                 Identity::default(),
                 None,
                 &options.limits,
-                seam.clone(),
+                system::seam(),
                 security,
             );
             let found = Router::connect(pool.clone(), endpoints, options.connect_timeout).await;
@@ -164,17 +165,29 @@ impl Client {
                     return Err(error);
                 }
             };
-            Ok(Client(Arc::new(Inner {
-                client: client::Client::new(Way::Routed(router), options.limits, seam),
-                timeout: options.timeout,
-                closed: watch::Sender::new(false),
-                node_closed: None,
-                handle,
-                pool: Some(pool),
-                generation: fork::generation(),
-                runtime: Mutex::new(Some(runtime)),
-            })))
+            Ok(Client::routed(pool, router, options, runtime, None))
         })
+    }
+
+    /// A thin client over a connected router.
+    pub(super) fn routed(
+        pool: Pool,
+        router: Router,
+        options: ClientOptions,
+        runtime: Arc<Runtime>,
+        participant: Option<Participant>,
+    ) -> Client {
+        Client(Arc::new(Inner {
+            client: client::Client::new(Way::Routed(router), options.limits, system::seam()),
+            timeout: options.timeout,
+            closed: watch::Sender::new(false),
+            node_closed: None,
+            handle: runtime.handle().clone(),
+            pool: Some(pool),
+            generation: fork::generation(),
+            runtime: Mutex::new(Some(runtime)),
+            participant: Mutex::new(participant),
+        }))
     }
 
     /// A client over the node in this process, whose cluster has so many partitions; it ends with the node.
@@ -195,6 +208,7 @@ impl Client {
             pool: None,
             generation: fork::generation(),
             runtime: Mutex::new(None),
+            participant: Mutex::new(None),
         }))
     }
 
@@ -321,7 +335,9 @@ impl Client {
     }
 
     /// Closes the client: calls in flight fail with `Cancelled`, later ones with `Closed`. Idempotent. Other
-    /// clients and the in-process node are unaffected. Blocks briefly while connections close.
+    /// clients and the in-process node are unaffected. Blocks briefly while connections close, and while the node
+    /// of a shared store stops if this client hosts it. In a callback or an asynchronous task it does not block, and
+    /// both end in the background.
     pub fn close(&self) {
         self.0.close();
     }
@@ -448,6 +464,8 @@ impl Inner {
                 drop(done.wait());
             }
         }
+        let participant = self.participant.lock().take();
+        participant.into_iter().for_each(Participant::stop);
         // On this thread rather than on one of its own: its threads are gone when this returns.
         drop(runtime);
     }
@@ -456,5 +474,7 @@ impl Inner {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.close();
+        // Left only in a forked child, which does not have its thread.
+        std::mem::forget(self.participant.get_mut().take());
     }
 }

@@ -10,7 +10,8 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! Files: `node` and `client` are the handles; `administration`, `backup`, `scan`, `transaction`, `update`, `expiry`, `lease`,
+//! Files: `node` and `client` are the handles, and `shared` opens one directory from several processes;
+//! `administration`, `backup`, `scan`, `transaction`, `update`, `expiry`, `lease`,
 //! `lock` and `watch` add operations;
 //! `op` and `callbacks` deliver results; `options`, `settings`, `settings_table` and `input` define options;
 //! `runtime`, `system` and `fork` deal with threads and the host process.
@@ -35,6 +36,7 @@ mod runtime;
 mod scan;
 mod settings;
 mod settings_table;
+mod shared;
 mod system;
 mod transaction;
 mod update;

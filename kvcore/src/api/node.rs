@@ -84,19 +84,9 @@ impl Node {
     /// # Errors
     /// As [`start`](Node::start).
     pub fn start_with(mut config: NodeOptions) -> Op<Node> {
-        config.start_timeout = config.start_timeout.min(LONGEST_START);
-        let tls = config.tls.is_enabled();
-        let join = config.join.iter().map(|address| input::endpoint(address, tls));
-        let valid = join.collect::<Result<_>>().and_then(|join| {
-            config.join = join;
-            config.validate()
-        });
-        if let Err(error) = valid {
+        if let Err(error) = prepare(&mut config) {
             return Op::ready(Err(error));
         }
-        config.data_dir.iter_mut().for_each(input::make_absolute);
-        config.tls.paths().for_each(input::make_absolute);
-        fork::watch();
         if config.data_dir.is_some()
             && let Err(error) = fork::has_engine()
         {
@@ -246,6 +236,31 @@ impl Node {
     pub fn close(&self) -> Result<()> {
         self.0.close()
     }
+}
+
+/// Validates a node's options, and resolves its addresses and paths.
+pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
+    config.start_timeout = config.start_timeout.min(LONGEST_START);
+    let tls = config.tls.is_enabled();
+    let join = config.join.iter().map(|address| input::endpoint(address, tls));
+    config.join = join.collect::<Result<_>>()?;
+    config.validate()?;
+    if config.data_dir.is_some() {
+        check_storage()?;
+    }
+    config.data_dir.iter_mut().for_each(input::make_absolute);
+    config.tls.paths().for_each(input::make_absolute);
+    fork::watch();
+    Ok(())
+}
+
+/// Refuses data directories in a client-only build.
+pub(super) fn check_storage() -> Result<()> {
+    if cfg!(all(feature = "client-only", not(feature = "rocksdb"))) {
+        let cause = "this client-only build cannot use a data directory; connect to a cluster, or start a node in memory";
+        return Err(Error::new(Kind::Unsupported, cause));
+    }
+    Ok(())
 }
 
 async fn gone(

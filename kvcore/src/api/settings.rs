@@ -288,6 +288,14 @@ impl Settings {
         Ok(options)
     }
 
+    /// Opens `data_dir` as a shared store, with the configuration of [`store_config`](Settings::store_config).
+    ///
+    /// # Errors
+    /// As [`Client::open_shared`].
+    pub fn open_shared(&self) -> Op<Client> {
+        self.store_config().map_or_else(|error| Op::ready(Err(error)), Client::open_shared)
+    }
+
     /// Connects a client with these settings.
     ///
     /// # Errors

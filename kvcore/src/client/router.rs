@@ -33,7 +33,7 @@ pub struct Router(Arc<Inner>);
 
 struct Inner {
     pool: Pool,
-    endpoints: Vec<String>,
+    endpoints: RwLock<Vec<String>>,
     picture: RwLock<Picture>,
     refreshing: AtomicBool,
     turn: AtomicUsize,
@@ -57,7 +57,7 @@ impl Router {
     pub async fn connect(pool: Pool, endpoints: Vec<String>, timeout: Duration) -> Result<Router> {
         let inner = Inner {
             pool,
-            endpoints,
+            endpoints: RwLock::new(endpoints),
             picture: RwLock::default(),
             refreshing: AtomicBool::new(false),
             turn: AtomicUsize::new(0),
@@ -79,10 +79,18 @@ impl Router {
                 kind,
                 "cannot connect; check the addresses and that the nodes are running and healthy",
             )
-            .with("endpoints", router.0.endpoints.join(","))
+            .with("endpoints", router.0.endpoints.read().join(","))
             .because(error)
         })?;
         Ok(router)
+    }
+
+    /// Replaces the endpoints with the new address of a node that has restarted.
+    pub fn redirect(&self, node: NodeId, address: &str) {
+        *self.0.endpoints.write() = vec![address.to_owned()];
+        self.0.pool.set_address(node, address);
+        self.0.pool.disconnect(node);
+        self.refresh();
     }
 
     /// The cluster that was found.
@@ -163,9 +171,10 @@ impl Router {
             return peer.clone();
         }
         let nodes: Vec<NodeId> = picture.members.keys().copied().collect();
-        let places = nodes.len() + self.0.endpoints.len();
+        let endpoints = self.0.endpoints.read();
+        let places = nodes.len() + endpoints.len();
         let place = turn % places.max(1);
-        match (nodes.get(place), self.0.endpoints.get(place.saturating_sub(nodes.len()))) {
+        match (nodes.get(place), endpoints.get(place.saturating_sub(nodes.len()))) {
             (Some(node), _) => self.0.pool.node(*node),
             (None, Some(endpoint)) => self.0.pool.address_peer(endpoint),
             (None, None) => self.0.pool.address_peer(""),
@@ -222,7 +231,9 @@ impl Router {
     /// Asks everybody for routes at once, and takes the first answer.
     async fn look(&self, timeout: Duration) -> Result<()> {
         let mut peers = self.members();
-        peers.extend(self.0.endpoints.iter().map(|endpoint| self.0.pool.address_peer(endpoint)));
+        peers.extend(
+            self.0.endpoints.read().iter().map(|endpoint| self.0.pool.address_peer(endpoint)),
+        );
         let mut answers: FuturesUnordered<_> = peers
             .into_iter()
             .map(|peer| peer.call(request::Body::Route(message::Route {}), timeout))
@@ -243,7 +254,7 @@ impl Router {
 
     /// Takes the first routes from the endpoints, and checks that all that answer belong to one cluster.
     async fn discover(&self, timeout: Duration) -> Result<()> {
-        let endpoints = &self.0.endpoints;
+        let endpoints = self.0.endpoints.read().clone();
         let ask = |endpoint: &String| {
             self.0.pool.address_peer(endpoint).call(message::Route {}.into(), timeout)
         };
@@ -347,7 +358,7 @@ mod tests {
         let pool = Pool::new(Identity::default(), None, &Limits::default(), still::seam());
         Router(Arc::new(Inner {
             pool,
-            endpoints: Vec::new(),
+            endpoints: RwLock::default(),
             picture: RwLock::default(),
             refreshing: AtomicBool::new(true),
             turn: AtomicUsize::new(0),

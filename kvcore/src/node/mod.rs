@@ -46,3 +46,4 @@ pub use offline::restore::restore;
 pub use offline::salvage::{DoubtfulTransaction, Salvage, SalvageReport, SalvagedGroup, Survival};
 #[cfg(feature = "rocksdb")]
 pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
+pub(crate) use storage::sharing::{SharedFile, SharedHost};

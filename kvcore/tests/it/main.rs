@@ -23,6 +23,7 @@ mod protocol;
 mod replica_ids;
 mod replicas;
 mod secure;
+mod shared;
 mod stock_clients;
 mod transaction_crashes;
 mod transactions;

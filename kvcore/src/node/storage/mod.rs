@@ -2,6 +2,7 @@
 //!
 //! - `directory` defines the layout and locks the directory.
 //! - `identity` stores the node's id and membership.
+//! - `sharing` chooses which of several processes runs the node.
 //! - `space` tracks free disk space and the reserve.
 //! - `corruption` records corrupt replicas.
 //! - `inspect` examines a stopped node's directory.
@@ -11,6 +12,7 @@ pub(super) mod directory;
 pub(super) mod identity;
 #[cfg(feature = "rocksdb")]
 pub(super) mod inspect;
+pub(super) mod sharing;
 pub(super) mod space;
 
 use std::collections::{BTreeMap, HashMap};

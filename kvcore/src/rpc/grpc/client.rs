@@ -3,10 +3,11 @@
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::metadata::AsciiMetadataValue;
@@ -39,11 +40,15 @@ pub(in crate::rpc) async fn dial(
         format!("http://{address}").parse().map_err(|error| unavailable(&error))?;
     let mut connector = HttpConnector::new_with_resolver(names);
     connector.set_nodelay(true);
+    let ends = Mutex::new(None);
     let connect = || {
-        connector
-            .call(origin.clone())
-            .map_ok(TokioIo::into_inner)
-            .map_err(|error| unavailable(&error))
+        let connecting = connector.call(origin.clone());
+        async {
+            let tcp = connecting.await.map_err(|error| unavailable(&error))?.into_inner();
+            let found = tcp.local_addr().and_then(|local| Ok((local, tcp.peer_addr()?)));
+            *ends.lock() = Some(found.map_err(|error| unavailable(&error))?);
+            Ok(tcp)
+        }
     };
     let (stream, remote) = security.connect(address, connect).await?;
     let (principal, encrypted) = (remote.principal(None)?, remote.is_encrypted());
@@ -73,6 +78,7 @@ pub(in crate::rpc) async fn dial(
         request.metadata_mut().insert("authorization", header);
     }
     let response = client.link(request).await.map_err(|status| super::server::lost(&status))?;
+    security.check_server(ends.into_inner().filter(|_| !encrypted)).await?;
     let incoming = response.into_inner().map_err(|status| super::server::lost(&status));
     Ok((
         outgoing,

@@ -217,6 +217,14 @@ impl Pool {
         }
     }
 
+    /// Ends the links to a node that has restarted. A child of its old process may keep them open.
+    pub fn disconnect(&self, node: NodeId) {
+        let links = self.0.slots.lock().open(&Target::Node(node));
+        for link in links {
+            link.end(Ending::new(Kind::Unavailable, "the node has restarted"));
+        }
+    }
+
     /// A node's address, as last set or as last said by the node itself.
     pub fn address(&self, node: NodeId) -> Option<String> {
         self.0.slots.lock().address(node).map(|address| address.to_string())

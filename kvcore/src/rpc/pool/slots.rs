@@ -148,6 +148,11 @@ impl Slots {
         self.slots.get(target)?.open.first()
     }
 
+    /// All open links to a target.
+    pub(crate) fn open(&self, target: &Target) -> Vec<Arc<Link>> {
+        self.slots.get(target).map(|slot| slot.open.clone()).unwrap_or_default()
+    }
+
     /// Whether the link to a target was lost or could not be opened.
     pub(crate) fn is_down(&self, target: &Target) -> bool {
         self.slots.get(target).is_some_and(|slot| slot.down)

@@ -34,6 +34,8 @@ pub struct Security {
     pub allow_plaintext: bool,
     /// Whether plaintext is accepted only from this process's OS user.
     pub same_user_only: bool,
+    /// Whether plaintext is sent only to processes of this OS user.
+    pub same_user_server: bool,
     /// A client's token.
     pub token: Option<Arc<str>>,
     /// Held while an OS user is looked up, so that connections occupy one blocking thread at most.
@@ -130,6 +132,17 @@ impl Security {
             }
         }
         Ok((Box::new(connect().await?), Remote { principal: Ok(Principal::Trusted), tls: None }))
+    }
+}
+
+impl Security {
+    /// Checks the owner of a plaintext server that has accepted the connection between these addresses.
+    pub(super) async fn check_server(&self, ends: Option<(SocketAddr, SocketAddr)>) -> Result<()> {
+        let Some((local, peer)) = ends.filter(|_| self.same_user_server) else { return Ok(()) };
+        match os_user::is_same(self.lookup.clone(), local, peer).await {
+            true => Ok(()),
+            false => Err(Error::new(Kind::Unavailable, "another OS user listens at the address")),
+        }
     }
 }
 

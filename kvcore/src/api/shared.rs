@@ -1,0 +1,246 @@
+//! A data directory that several processes open at once.
+//!
+//! Each participant has a thread that polls the directory's `SharedFile`. The one that gets its lock runs the node. Every
+//! participant, the host too, uses a thin client, whose session survives a change of host: a write that is retried across
+//! a takeover is applied once.
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::client::Client;
+use super::node::{Node, prepare};
+use super::op::{Op, may_wait};
+use super::options::ClientOptions;
+use super::runtime::{Runtime, keep_pipes_quiet};
+use super::system;
+use crate::client::Router;
+use crate::node::{SharedFile, SharedHost};
+use crate::rpc::{Certificates, Identity, Pool, Security};
+use crate::types::config::NodeOptions;
+use crate::types::{Error, Kind, Result};
+
+/// How often a participant checks for a free lock or a new host.
+const POLL: Duration = Duration::from_millis(50);
+/// The pause after a failed start, in which another participant may try.
+const BACKOFF: Duration = Duration::from_secs(1);
+/// Starts before a failure counts. A dead host's files are closed one by one, and a forked child that cannot host must
+/// leave the lock to another participant.
+const TRIES: usize = 4;
+/// How long an opening client waits for one published host.
+const CONNECT: Duration = Duration::from_secs(2);
+
+/// The latest host, or why this participant could not become it.
+type Hosts = watch::Receiver<Option<Result<SharedHost>>>;
+
+/// A participant's thread. It stops, and closes the node if it runs one, when this is dropped.
+pub(super) struct Participant {
+    stop: Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Participant {
+    fn start(options: NodeOptions) -> Result<(Participant, Hosts)> {
+        let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
+        let run = move || {
+            keep_pipes_quiet();
+            match SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref())) {
+                Ok(file) => Standby { file, options, publish, stopped }.run(),
+                Err(error) => drop(publish.send_replace(Some(Err(error)))),
+            }
+        };
+        let thread = std::thread::Builder::new().name("distkv-shared".into()).spawn(run);
+        let thread =
+            thread.map_err(|error| Error::internal("a thread cannot be started").because(error))?;
+        Ok((Participant { stop, thread }, hosts))
+    }
+
+    /// Stops the thread, and waits for that where blocking is allowed.
+    pub(super) fn stop(self) {
+        drop(self.stop);
+        if may_wait().is_ok() && Handle::try_current().is_err() && self.thread.join().is_err() {
+            tracing::error!("the thread of a shared store panicked");
+        }
+    }
+}
+
+struct Standby {
+    file: SharedFile,
+    options: NodeOptions,
+    publish: watch::Sender<Option<Result<SharedHost>>>,
+    stopped: Receiver<()>,
+}
+
+impl Standby {
+    fn run(mut self) {
+        self.options.data_dir = Some(self.file.dir().to_owned());
+        let mut failures = 0;
+        loop {
+            let pause = match self.try_host() {
+                Ok(()) => {
+                    failures = 0;
+                    POLL
+                }
+                Err(error) => {
+                    self.file.release();
+                    failures += 1;
+                    if matches!(error.kind(), Kind::InvalidArgument | Kind::Forked)
+                        && failures < TRIES
+                    {
+                        POLL
+                    } else {
+                        self.report(error);
+                        BACKOFF
+                    }
+                }
+            };
+            if self.stops_within(pause) {
+                return;
+            }
+        }
+    }
+
+    /// Hosts the node until the participant stops, or finds the current host.
+    fn try_host(&self) -> Result<()> {
+        if !self.file.try_acquire()? {
+            self.file.host().into_iter().for_each(|host| self.announce(host));
+            return Ok(());
+        }
+        let starting = Node::start_with(self.options.clone());
+        while !starting.is_ready_within(POLL)? {
+            if self.stops_within(Duration::ZERO) {
+                starting.cancel();
+            }
+        }
+        let node = starting.wait()?;
+        let host = SharedHost { cluster: node.cluster(), node: node.id(), address: node.address() };
+        self.file.publish(&host)?;
+        tracing::info!(address = host.address, "this process hosts the shared store");
+        self.announce(host);
+        while self.stopped.recv().is_ok() {}
+        if let Err(error) = node.close() {
+            tracing::warn!(%error, "the node of the shared store did not close cleanly");
+        }
+        Ok(())
+    }
+
+    fn announce(&self, host: SharedHost) {
+        if !matches!(&*self.publish.borrow(), Some(Ok(known)) if *known == host) {
+            self.publish.send_replace(Some(Ok(host)));
+        }
+    }
+
+    fn report(&self, error: Error) {
+        // An open that fails returns the error instead, and a repeated failure is logged once.
+        if matches!(*self.publish.borrow(), Some(Ok(_))) && error.kind() != Kind::Cancelled {
+            tracing::error!(%error, "cannot take over the shared store; retrying");
+        }
+        self.publish.send_replace(Some(Err(error)));
+    }
+
+    fn stops_within(&self, time: Duration) -> bool {
+        self.stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
+    }
+}
+
+impl Client {
+    /// Opens the store in `data_dir`, which other processes of this machine may open in the same way. One of them runs the
+    /// node with its own options, and all connect to it. When that process closes its client or dies, another takes over,
+    /// and calls in flight are retried within their timeouts. Set `same_user_only`, as
+    /// [`Settings::open_shared`](super::Settings::open_shared) does, to keep other OS users out.
+    ///
+    /// # Errors
+    /// `InvalidArgument` without `data_dir`, or if the directory is open and not shared; `Unavailable` if the host does not
+    /// answer within `start_timeout`; otherwise as [`Node::start`].
+    pub fn open_shared(mut options: NodeOptions) -> Op<Client> {
+        if options.data_dir.is_none() {
+            return Op::ready(Err(Error::new(
+                Kind::InvalidArgument,
+                "a shared store needs a data directory",
+            )));
+        }
+        let started = prepare(&mut options)
+            .and_then(|()| Ok((Runtime::shared()?, Participant::start(options.clone())?)));
+        let (runtime, (participant, hosts)) = match started {
+            Ok(started) => started,
+            Err(error) => return Op::ready(Err(error)),
+        };
+        let (handle, limits) = (runtime.handle().clone(), options.limits.clone());
+        Op::spawn_settled(&handle, Box::pin(connect(options, hosts)), move |connected| {
+            match connected {
+                Ok((pool, router)) => {
+                    let options = ClientOptions { limits, ..ClientOptions::default() };
+                    Ok(Client::routed(pool, router, options, runtime, Some(participant)))
+                }
+                Err(error) => {
+                    participant.stop();
+                    Err(error)
+                }
+            }
+        })
+    }
+}
+
+/// Connects to the host, and follows it from then on.
+async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router)> {
+    let security = Security {
+        tls: Certificates::load(&options.tls, None).await?,
+        // Another user could take the port of a host that has died.
+        same_user_server: options.same_user_only,
+        ..Security::default()
+    };
+    // Later than the node's own timeout, whose error says more.
+    let deadline = Instant::now() + options.start_timeout + CONNECT;
+    let mut failure = None;
+    let connecting = async {
+        loop {
+            let host = match hosts.wait_for(Option::is_some).await.as_deref() {
+                Ok(Some(Ok(host))) => host.clone(),
+                Ok(Some(Err(error))) => return Err(error.again()),
+                _ => return Err(Error::internal("the thread of the shared store has ended")),
+            };
+            let identity = Identity { cluster: Some(host.cluster), ..Identity::default() };
+            let pool = Pool::with_security(
+                identity,
+                None,
+                &options.limits,
+                system::seam(),
+                security.clone(),
+            );
+            let connected = tokio::select! {
+                connected = Router::connect(pool.clone(), vec![host.address], CONNECT) => connected,
+                Ok(()) = hosts.changed() => Err(Error::new(Kind::Unavailable, "the host has changed")),
+            };
+            let error = match connected {
+                Ok(router) => return Ok((pool, router)),
+                Err(error) => error,
+            };
+            pool.close().await;
+            if error.kind().is_denial() {
+                return Err(error);
+            }
+            failure = Some(error);
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    let Ok(connected) = tokio::time::timeout_at(deadline, connecting).await else {
+        let cause = "the process that hosts the shared store does not answer; check that it is not stopped or in another network namespace";
+        let error = Error::new(Kind::Unavailable, cause);
+        return Err(failure.into_iter().fold(error, Error::because));
+    };
+    let (pool, router) = connected?;
+    let following = router.clone();
+    // It ends with the participant's thread.
+    tokio::spawn(async move {
+        while hosts.changed().await.is_ok() {
+            if let Some(Ok(host)) = &*hosts.borrow_and_update() {
+                following.redirect(host.node, &host.address);
+            }
+        }
+    });
+    Ok((pool, router))
+}

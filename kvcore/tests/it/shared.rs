@@ -1,0 +1,83 @@
+//! Tests of a directory that is opened several times. `python/tests/test_shared.py` kills real hosts.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use kvcore::api::{Client, Kind, Node, NodeOptions};
+
+use crate::cluster::{End, eventually, get, put};
+use crate::secure::{Authority, long};
+
+fn options(dir: &Path) -> NodeOptions {
+    let mut options = NodeOptions::default();
+    options.data_dir = Some(dir.into());
+    options.same_user_only = true;
+    options
+}
+
+fn open(dir: &Path) -> Client {
+    Client::open_shared(options(dir)).wait().unwrap()
+}
+
+fn increment(client: &Client) -> i64 {
+    client.increment("counter".into(), 1, long()).wait().unwrap()
+}
+
+#[test]
+fn concurrent_first_opens_get_one_store_which_is_free_after_the_last_close() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("new/store");
+    let opening = [(); 4].map(|()| Client::open_shared(options(&dir)));
+    let clients = opening.map(|client| client.wait().unwrap());
+    assert_eq!(clients.each_ref().map(increment), [1, 2, 3, 4]);
+    clients.iter().for_each(Client::close);
+    let node = Node::start_with(options(&dir)).wait().unwrap();
+    assert_eq!(increment(&node.client().unwrap()), 5);
+}
+
+#[test]
+fn writes_in_flight_count_once_when_the_host_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (host, writer) = (open(dir.path()), open(dir.path()));
+    let (done, count) = (AtomicBool::new(false), AtomicI64::new(0));
+    std::thread::scope(|scope| {
+        let _end = End(&done);
+        for _ in 0..4 {
+            scope.spawn(|| {
+                while !done.load(Ordering::Relaxed) {
+                    increment(&writer);
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        eventually("writes through the first host", || count.load(Ordering::Relaxed) > 50);
+        host.close();
+        let before = count.load(Ordering::Relaxed);
+        eventually("writes after the takeover", || count.load(Ordering::Relaxed) > before + 50);
+    });
+    assert_eq!(increment(&open(dir.path())), count.into_inner() + 1);
+}
+
+#[test]
+fn shared_and_exclusive_opens_refuse_each_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::start_with(options(dir.path())).wait().unwrap();
+    let refused = Client::open_shared(options(dir.path())).wait().err().unwrap();
+    assert_eq!(refused.kind(), Kind::InvalidArgument);
+    node.close().unwrap();
+    let _shared = open(dir.path());
+    let refused = Node::start_with(options(dir.path())).wait().err().unwrap();
+    assert!(refused.message().contains("shared=True"), "{refused}");
+    let in_memory = Client::open_shared(NodeOptions::default()).wait().err().unwrap();
+    assert_eq!(in_memory.kind(), Kind::InvalidArgument);
+}
+
+#[test]
+fn participants_use_the_certificate_of_the_node() {
+    let (dir, ca) = (tempfile::tempdir().unwrap(), Authority::new());
+    let mut options = ca.node_options();
+    options.data_dir = Some(dir.path().into());
+    let [first, second] = [(); 2].map(|()| Client::open_shared(options.clone()).wait().unwrap());
+    put(&first, "key", "value").unwrap();
+    assert_eq!(get(&second, "key").unwrap().as_deref(), Some("value"));
+}
