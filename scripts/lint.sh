@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints the files outside Rust that were added after the first release, committed or not. Older files are exempt,
-# also when they have been moved. Changes nothing.
+# also when they have been moved. Compiles every .proto file, old or new, with protoc. Changes nothing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -32,7 +32,9 @@ while IFS= read -r -d '' file; do
     *) if head -n 1 "$file" | grep -qaE '^#!.*[/ ](ba)?sh$'; then shell+=("$file"); fi ;;
     esac
 done < <(git diff -z --name-only --find-renames --diff-filter=A "$baseline" && git ls-files -z --others --exclude-standard)
+mapfile -d '' protos < <(find proto -name '*.proto' -print0)
 
+run_protoc() { protoc --proto_path=proto --fatal_warnings --descriptor_set_out=/dev/null "$@"; }
 run_ruff() { .venv/bin/ruff check --quiet --no-cache "$@" && .venv/bin/ruff format --quiet --no-cache --diff "$@"; }
 run_mypy() { .venv/bin/mypy --config-file python/pyproject.toml --follow-imports silent --cache-dir dist/mypy "$@"; }
 run_shellcheck() { shellcheck --external-sources "$@"; }
@@ -63,6 +65,7 @@ lint() { # TOOL FILE...
     printf 'lint: %s: %d files\n' "$1" $(($# - 1))
     [ "$#" -eq 1 ] || "run_$1" "${@:2}" || failed+=("$1")
 }
+lint protoc "${protos[@]}"
 lint ruff "${python[@]}"
 lint mypy "${typed[@]}"
 lint shellcheck "${shell[@]}"

@@ -47,6 +47,7 @@ missing_packages() {
     have cmake || printf 'cmake\n'
     have clang-tidy || printf 'clang-tidy\n'
     have shellcheck || printf 'shellcheck\n'
+    have protoc || printf 'protobuf-compiler\n'
     have ninja || printf 'ninja-build\n'
     have valgrind || printf 'valgrind\n'
     # Tests fill small file systems of their own. The tools of the system stand where not everyone looks.
