@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Provides prometheus, promtool and grpcurl for tests/deploy, and prints the directory to append to PATH.
+# Provides prometheus, promtool, grpcurl, Go and Node.js for tests/deploy, and prints the directory to append to PATH.
 # Those that are not on PATH are unpacked into the user's cache. No service is installed or started.
 set -euo pipefail
 
 grpcurl_version=1.9.3
+go_version=1.26
+node_version=22
 bin=$(realpath -m "${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}/deploy-tools")
 PATH=$PATH:$bin
 
@@ -29,17 +31,28 @@ for program in prometheus promtool; do
     mv "debian/usr/bin/$program" "$bin/"
 done
 
+# These packages record their prefix, so they are installed in place and the programs are linked afterwards.
+provide_toolchain() { # PACKAGE VERSION PROGRAM...
+    local prefix=$bin/$1-$2 program missing=()
+    for program in "${@:3}"; do have "$program" || missing+=("$program"); done
+    [ "${#missing[@]}" -gt 0 ] || return 0
+    have micromamba || die "put ${missing[*]} on PATH, or install micromamba"
+    micromamba create --quiet --yes --always-copy --prefix "$prefix" --override-channels --channel conda-forge "$1=$2" >&2
+    for program in "${missing[@]}"; do ln -sf "$prefix/bin/$program" "$bin/"; done
+}
+provide_toolchain go-nocgo "$go_version" go gofmt
+provide_toolchain nodejs "$node_version" node npm
+
 if ! have grpcurl; then
     if have micromamba; then
         micromamba create --quiet --yes --always-copy --prefix "$staging/grpcurl" \
             --override-channels --channel conda-forge "grpcurl=$grpcurl_version" >&2
-    elif have go; then
-        GOBIN=$staging/grpcurl/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$grpcurl_version" >&2
     else
-        die 'grpcurl is missing: put it on PATH, or install micromamba or Go'
+        GOBIN=$staging/grpcurl/bin go install "github.com/fullstorydev/grpcurl/cmd/grpcurl@v$grpcurl_version" >&2
     fi
     mv grpcurl/bin/grpcurl "$bin/"
 fi
 
 have openssl || die 'openssl is missing: install the package of that name'
+have protoc || die 'protoc is missing: install the package protobuf-compiler'
 echo "$bin"
