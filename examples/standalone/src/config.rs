@@ -252,7 +252,10 @@ fn from_toml(setting: &Setting, value: &Value) -> std::result::Result<SettingVal
     use SettingType as Type;
     let wrong_type = || format!("`{}` must be {}", setting.name, setting.value_type().expected());
     match (setting.value_type(), value) {
-        (Type::Text | Type::Path | Type::Bytes, Value::String(text)) => from_text(setting, text),
+        (
+            Type::Text | Type::Path | Type::Bytes | Type::Seconds | Type::Addresses,
+            Value::String(text),
+        ) => from_text(setting, text),
         (Type::Integer | Type::Bytes | Type::Float | Type::Seconds, Value::Integer(number)) => {
             from_text(setting, &number.to_string())
         }

@@ -194,7 +194,9 @@ fn a_value_of_the_wrong_type_or_size_is_refused_with_its_line() {
     for bad in [
         "partitions = \"many\"",
         "partitions = 100000",
-        "join = \"a:1\"",
+        "join = 1",
+        "start_timeout = \"soon\"",
+        "start_timeout = \"2days\"",
         "start_timeout = 0",
         "start_timeout = 1e300",
         "memory_limit = \"much\"",
@@ -220,7 +222,25 @@ fn an_unreadable_file_is_named() {
 #[test]
 fn seconds_are_positive_and_bounded() {
     assert_eq!(Duration::from("0.25".parse::<Seconds>().unwrap()), Duration::from_millis(250));
-    for bad in ["0", "-1", "nan", "inf", "1e9", "soon", ""] {
+    for bad in ["0", "-1", "nan", "inf", "1e9", "soon", "", "0s", "999us", "25h", "-5s"] {
         assert!(bad.parse::<Seconds>().is_err(), "{bad}");
     }
+}
+
+#[test]
+fn durations_may_have_units_in_every_source() {
+    let expected = file("heartbeat_interval = 0.25").unwrap();
+    assert_eq!(file("heartbeat_interval = \"250ms\"").unwrap(), expected);
+    assert_eq!(flags(&["--heartbeat-interval=250ms"]), expected);
+    let variable = |name: &str| (name == "heartbeat_interval").then(|| "250ms".into());
+    assert_eq!(Settings::from_environment(variable).unwrap(), expected);
+    for (text, millis) in [("1ms", 1), ("1m30s", 90_000), ("24h", 86_400_000)] {
+        assert_eq!(Duration::from(text.parse::<Seconds>().unwrap()).as_millis(), millis);
+    }
+}
+
+#[test]
+fn join_may_be_one_string() {
+    let list = file("join = [\"a:1\", \"b:2\"]").unwrap();
+    assert_eq!(file("join = \"a:1, b:2\"").unwrap(), list);
 }

@@ -16,6 +16,9 @@ mod bulk;
 mod child;
 mod commands;
 mod config;
+#[doc(hidden)]
+pub mod fuzzing;
+mod import;
 mod logging;
 pub mod malloc;
 mod output;
@@ -24,13 +27,18 @@ mod signals;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 // The path of the released version.
 #[doc(hidden)]
 pub use malloc as memory;
 
 /// A strongly consistent, distributed key-value store.
+///
+/// --endpoints, --timeout and the TLS and token flags may also come before the command. A duration is a number of
+/// seconds or has units, such as 250ms, 5s or 1h30m. A path may begin with ~ for the home directory.
+///
+/// On a terminal, control characters in keys, values and names are escaped. Piped output is not changed.
 #[derive(Parser)]
 #[command(name = "distkv", version = kvcore::api::VERSION)]
 struct CommandLine {
@@ -94,18 +102,20 @@ enum Command {
     Scan(commands::scan::Scan),
     /// Export key-value pairs in key order, for `load`.
     ///
-    /// The formats are those of `scan`: JSON by default, or KEY TAB VALUE. A dump is not a point-in-time
+    /// The formats are those of `scan`: JSON by default, or KEY TAB VALUE with CR escaped as \x0d.
+    ///
+    /// A dump is not a point-in-time
     /// snapshot: it may or may not include concurrent writes. Transient errors are retried for a minute. An
     /// interrupted dump leaves FILE.part, and --resume continues after its last complete line.
     ///
     /// A key with a TTL or a lease is written with its remaining time, as ttl_ms.
     Dump(commands::dump::Dump),
-    /// Import key-value pairs written by `dump`, and print their count.
+    /// Import key-value pairs from a dump, TSV, CSV, JSON, etcd or Consul, and print their count.
     ///
-    /// Revisions in the file are ignored. If a key occurs twice, its last line wins. Transient errors are
-    /// retried for a minute. FILE.progress records the acknowledged offset, from which --resume continues an
-    /// interrupted load. At an invalid line, the command loads all earlier lines and fails with the line number;
-    /// fix the line and use --resume.
+    /// The format is detected, and --dry-run shows how a file is read. Revisions in the file are ignored. If a key
+    /// occurs twice, its last value wins. Transient errors are retried for a minute. FILE.progress records the
+    /// acknowledged offset, from which --resume continues an interrupted load. At an invalid record, the command
+    /// loads all earlier ones and fails with the line number; fix the line and use --resume.
     ///
     /// A key with ttl_ms expires that long after it is loaded.
     Load(commands::load::Load),
@@ -182,11 +192,19 @@ enum Command {
 ///
 /// Writes to stdout and stderr, and some commands handle signals, so call it in a dedicated process.
 pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
-    let command = match CommandLine::try_parse_from(arguments) {
+    let arguments = args::leading::move_to_command(&CommandLine::command(), arguments);
+    let command = match CommandLine::try_parse_from(&arguments) {
         Ok(line) => line.command,
         Err(unclear) => {
-            // There is nowhere left to complain to if the streams are closed; the exit code says the rest.
-            drop(unclear.print());
+            let has_control =
+                |text: &OsString| text.to_string_lossy().contains(output::terminal::is_control);
+            if unclear.use_stderr() && arguments.iter().any(has_control) {
+                // clap would repeat the argument unescaped.
+                output::report::say(unclear.to_string().trim_end());
+            } else {
+                // There is nowhere left to complain to if the streams are closed; the exit code says the rest.
+                drop(unclear.print());
+            }
             return u8::try_from(unclear.exit_code()).unwrap_or(2);
         }
     };

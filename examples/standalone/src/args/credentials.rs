@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use kvcore::api::{Error, Kind, Result, Settings};
 
-use super::environment;
+use super::{environment, path};
 
 /// Far more than a token's length, so that the core refuses a file that was cut off here.
 const TOKEN_FILE_BYTES: u64 = 4096;
@@ -65,7 +65,7 @@ impl Credentials {
         };
         match sources {
             (token, None) => Ok(token),
-            (None, Some(file)) => read_token(&file).map(Some),
+            (None, Some(file)) => read_token(&path::expand(file)).map(Some),
             (Some(_), Some(_)) => Err(Error::new(
                 Kind::InvalidArgument,
                 "both DISTKV_TOKEN and DISTKV_TOKEN_FILE are set; unset one",

@@ -15,7 +15,7 @@ const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7400";
 /// Connection flags.
 #[derive(Args)]
 pub struct Target {
-    /// Addresses of cluster members; one reachable member is enough
+    /// Addresses of cluster members, as HOST:PORT or an http:// or https:// URL; one reachable member is enough
     #[arg(
         long,
         env = ENDPOINTS_VARIABLE,
@@ -23,7 +23,7 @@ pub struct Target {
         default_value = DEFAULT_ENDPOINTS
     )]
     endpoints: String,
-    /// Timeout of the command; applies per request if the command waits, watches or processes many keys
+    /// Timeout of the command, such as 5 or 250ms; applies per request if the command waits, watches or processes many keys
     #[arg(long, value_name = "SECONDS", default_value = "5")]
     timeout: Seconds,
     #[command(flatten)]

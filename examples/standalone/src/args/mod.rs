@@ -5,6 +5,8 @@ mod credentials;
 pub mod endpoints;
 pub mod environment;
 pub mod fence;
+pub mod leading;
 pub mod node_name;
+pub mod path;
 pub mod seconds;
 pub mod ttl;

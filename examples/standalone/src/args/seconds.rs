@@ -1,13 +1,12 @@
-//! A duration given in seconds.
+//! A duration given in seconds or with units.
 
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::Deserialize;
+use kvcore::api::parse_duration;
 
-/// A time in seconds, 0.001 to 86400, perhaps with a fraction.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
-#[serde(try_from = "f64")]
+/// A duration of 0.001 to 86400 seconds.
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Seconds(Duration);
 
 impl From<Seconds> for Duration {
@@ -16,23 +15,25 @@ impl From<Seconds> for Duration {
     }
 }
 
-impl TryFrom<f64> for Seconds {
-    type Error = String;
+impl FromStr for Seconds {
+    type Err = String;
 
-    fn try_from(seconds: f64) -> Result<Seconds, String> {
+    fn from_str(text: &str) -> Result<Seconds, String> {
+        let seconds = parse(text)?;
         if !(0.001..=86_400.0).contains(&seconds) {
-            return Err(format!("`{seconds}` is not a number of seconds from 0.001 to 86400"));
+            return Err(format!("`{text}` is not a number of seconds from 0.001 to 86400"));
         }
         Ok(Seconds(Duration::from_secs_f64(seconds)))
     }
 }
 
-impl FromStr for Seconds {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Seconds, String> {
-        let seconds: f64 =
-            text.parse().map_err(|_| format!("`{text}` is not a number of seconds"))?;
-        Seconds::try_from(seconds)
-    }
+/// The seconds of a duration such as `1.5` or `250ms`. The caller checks the range, so a number may be negative or NaN.
+///
+/// # Errors
+/// If the text is neither a number nor a duration.
+pub fn parse(text: &str) -> Result<f64, String> {
+    let seconds = text.parse().ok().or_else(|| Some(parse_duration(text)?.as_secs_f64()));
+    seconds.ok_or_else(|| {
+        format!("`{text}` is not a number of seconds or a duration such as 250ms, 5s or 2h")
+    })
 }

@@ -10,8 +10,8 @@ use kvcore::api::{
     Bytes, CallOptions, Change, Changed, Client, Error, Expiry, Op, Result, Revision,
 };
 
+use super::checkpoint::Place;
 use super::codec::Record;
-use super::source::Place;
 use crate::args::endpoints::{Hearing, PERIOD};
 
 /// Batches under way at once.

@@ -6,12 +6,23 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use kvcore::api::{Error, Kind, Result};
+use serde::{Deserialize, Serialize};
 
 use super::atomic_file::{Part, begins_with, beside};
-use super::source::Place;
 
 /// How often it is written down.
 const PERIOD: Duration = Duration::from_millis(500);
+
+/// The end of a record in the input.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Place {
+    /// Bytes up to here, after conversion to UTF-8.
+    pub offset: u64,
+    /// Records up to here.
+    #[serde(rename = "lines")]
+    pub records: u64,
+}
 
 /// `FILE.progress`: the place in FILE up to which every line is acknowledged.
 pub struct Progress {
@@ -111,7 +122,7 @@ mod tests {
         assert_eq!(read(), Place::default());
         progress.note(Place::default()).unwrap();
         assert!(!dir.path().join("file.progress").exists(), "nothing is worth no file");
-        let (one, other) = (Place { offset: 9, lines: 1 }, Place { offset: 20, lines: 2 });
+        let (one, other) = (Place { offset: 9, records: 1 }, Place { offset: 20, records: 2 });
         progress.note(one).unwrap();
         assert_eq!(read(), one);
         progress.save(other).unwrap();

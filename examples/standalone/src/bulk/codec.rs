@@ -3,14 +3,20 @@
 //! Arbitrary bytes round-trip, and always encode to a single line of valid UTF-8. A TTL is an extra field that
 //! versions without TTLs refuse, so they cannot load an expiring key as a permanent one.
 
-use std::str;
 use std::time::Duration;
+use std::{fmt, str};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::ValueEnum;
-use kvcore::api::{Bytes, Error, Limits, Pair, Result, ttl_from_seconds};
-use serde::{Deserialize, Serialize};
+use kvcore::api::{Bytes, Error, Limits, Pair, Result, limits, ttl_from_seconds};
+use serde::{Deserialize, Deserializer, Serialize, de};
+
+/// The maximum length of a line: JSON may need six bytes for one.
+pub const LINE_BYTES: usize = 6 * (limits::KEY_BYTES + limits::VALUE_BYTES) + 1024;
+
+/// The byte order mark, U+FEFF, in UTF-8.
+pub const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// The start of the third TSV column. It distinguishes a TTL from an unescaped tab in a value.
 const TTL_COLUMN: &str = "ttl_ms=";
@@ -18,9 +24,29 @@ const TTL_COLUMN: &str = "ttl_ms=";
 /// The contents of an input line.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
+    /// The key, decoded.
     pub key: Bytes,
+    /// The value, decoded.
     pub value: Bytes,
+    /// The time after loading at which the key expires.
     pub ttl: Option<Duration>,
+}
+
+impl Record {
+    /// A record without a TTL.
+    pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Record {
+        Record { key: key.into(), value: value.into(), ttl: None }
+    }
+
+    /// Checks the sizes of the key and the value.
+    ///
+    /// # Errors
+    /// The limit that is violated.
+    pub fn check(&self) -> Result<(), String> {
+        let limits = Limits::default();
+        let checked = limits.check_key(&self.key).and_then(|()| limits.check_value(&self.value));
+        checked.map_err(|error| error.to_string())
+    }
 }
 
 /// How lines are written.
@@ -41,7 +67,8 @@ impl Format {
         self.line(pair, (!keys_only).then_some(&pair.value), None, text)
     }
 
-    /// Like [`write`](Format::write), with the remaining time of a key that expires.
+    /// Adds the line of a dump. Unlike [`write`](Format::write), it has the remaining time of a key that expires, and
+    /// no CR or leading U+FEFF that `load` could take for a line ending or a byte order mark.
     ///
     /// # Errors
     /// As [`write`](Format::write).
@@ -54,7 +81,14 @@ impl Format {
         // An overdue key that has not been deleted yet still needs a valid TTL.
         let millis = |ttl: Duration| u64::try_from(ttl.as_nanos().div_ceil(1_000_000).max(1));
         let ttl_ms = ttl.map(|ttl| millis(ttl).unwrap_or(u64::MAX));
-        self.line(pair, Some(&pair.value), ttl_ms, text)
+        let start = text.len();
+        self.line(pair, Some(&pair.value), ttl_ms, text)?;
+        if text.get(start..).is_some_and(|line| line.starts_with(BOM) || line.contains(&b'\r')) {
+            let line = String::from_utf8_lossy(&text.split_off(start)).replace('\r', "\\x0d");
+            let marks = usize::from(line.starts_with('\u{feff}'));
+            text.extend(line.replacen('\u{feff}', "\\xef\\xbb\\xbf", marks).bytes());
+        }
+        Ok(())
     }
 
     fn line(
@@ -92,31 +126,40 @@ impl Format {
     /// # Errors
     /// What is wrong with the line.
     pub fn read(self, line: &[u8]) -> Result<Record, String> {
-        let line = str::from_utf8(line).map_err(|error| {
-            format!("invalid UTF-8 at byte {}", error.valid_up_to().saturating_add(1))
-        })?;
+        let line = utf8(line)?;
         let record = match self {
             Format::Tsv => separated(line)?,
-            Format::Json => object(line)?,
+            Format::Json => serde_json::from_str::<Object>(line)
+                .map_err(|error| json_error(&error))?
+                .record()?,
         };
-        let limits = Limits::default();
-        limits
-            .check_key(&record.key)
-            .and_then(|()| limits.check_value(&record.value))
-            .map_err(|e| e.to_string())?;
-        Ok(record)
+        record.check().map(|()| record)
     }
+}
+
+/// The remedy for input that is not UTF-8.
+pub const ENCODING_HINT: &str =
+    "`load` reads other encodings with --encoding, such as --encoding windows-1252";
+
+/// Input as text.
+///
+/// # Errors
+/// The position of the first invalid byte.
+pub fn utf8(bytes: &[u8]) -> Result<&str, String> {
+    str::from_utf8(bytes).map_err(|error| {
+        format!("invalid UTF-8 at byte {}; {ENCODING_HINT}", error.valid_up_to().saturating_add(1))
+    })
 }
 
 /// A pair as JSON has it. What is no UTF-8 has another name, and is in base64.
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Object {
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "key_text", skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "value_text", skip_serializing_if = "Option::is_none")]
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
@@ -134,6 +177,33 @@ impl Object {
         let (value, value_base64) = value.map(|value| texts(value)).unwrap_or_default();
         Object { key, key_base64, value, value_base64, revision: Some(revision), ttl_ms: None }
     }
+
+    /// The object of an input record, which has no revision.
+    pub fn of_record(record: &Record) -> Object {
+        let ttl_ms = record.ttl.and_then(|ttl| u64::try_from(ttl.as_millis()).ok()).map(Into::into);
+        Object { revision: None, ttl_ms, ..Object::of(&record.key, Some(&record.value), 0) }
+    }
+
+    /// Decodes the fields.
+    ///
+    /// # Errors
+    /// The field that is missing or invalid.
+    pub fn record(self) -> Result<Record, String> {
+        let bytes = |name: &str, text: Option<String>, base64: Option<String>| match (text, base64)
+        {
+            (Some(text), None) => Ok(text.into_bytes()),
+            (None, Some(base64)) => BASE64
+                .decode(base64)
+                .map_err(|error| format!("{name}_base64 is not in base64: {error}")),
+            (None, None) => Err(format!("neither {name} nor {name}_base64 is set")),
+            (Some(_), Some(_)) => Err(format!("both {name} and {name}_base64 are set")),
+        };
+        Ok(Record {
+            key: bytes("key", self.key, self.key_base64)?.into(),
+            value: bytes("value", self.value, self.value_base64)?.into(),
+            ttl: self.ttl_ms.map(|millis| ttl(millis.as_u64())).transpose()?,
+        })
+    }
 }
 
 /// Bytes as text, or else in base64.
@@ -144,26 +214,38 @@ fn texts(bytes: &[u8]) -> (Option<String>, Option<String>) {
     }
 }
 
-fn object(line: &str) -> Result<Record, String> {
-    let object: Object = serde_json::from_str(line).map_err(|error| {
-        let said = error.to_string();
-        // That it is in the first line of this line helps nobody.
-        let what = said.rsplit_once(" at line ").map_or(said.as_str(), |(what, _)| what);
-        format!("{what}, at column {}", error.column())
-    })?;
-    let bytes = |name: &str, text: Option<String>, base64: Option<String>| match (text, base64) {
-        (Some(text), None) => Ok(text.into_bytes()),
-        (None, Some(base64)) => BASE64
-            .decode(base64)
-            .map_err(|error| format!("{name}_base64 is not in base64: {error}")),
-        (None, None) => Err(format!("neither {name} nor {name}_base64 is set")),
-        (Some(_), Some(_)) => Err(format!("both {name} and {name}_base64 are set")),
-    };
-    Ok(Record {
-        key: bytes("key", object.key, object.key_base64)?.into(),
-        value: bytes("value", object.value, object.value_base64)?.into(),
-        ttl: object.ttl_ms.map(|millis| ttl(millis.as_u64())).transpose()?,
-    })
+/// Accepts a string or null, and names the field if it has another type.
+struct Text(&'static str);
+
+impl de::Visitor<'_> for Text {
+    type Value = Option<String>;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "a string in the field `{}`; put it in double quotes", self.0)
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Option<String>, E> {
+        Ok(Some(text.to_owned()))
+    }
+
+    fn visit_unit<E>(self) -> Result<Option<String>, E> {
+        Ok(None)
+    }
+}
+
+fn key_text<'de, D: Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
+    field.deserialize_any(Text("key"))
+}
+
+fn value_text<'de, D: Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
+    field.deserialize_any(Text("value"))
+}
+
+/// The message of a JSON error, with its column but without its line, which the caller knows better.
+pub fn json_error(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    let what = message.rsplit_once(" at line ").map_or(message.as_str(), |(what, _)| what);
+    format!("{what}, at column {}", error.column())
 }
 
 fn separated(line: &str) -> Result<Record, String> {
@@ -171,13 +253,19 @@ fn separated(line: &str) -> Result<Record, String> {
     let (value, ttl) = match value.split_once('\t') {
         None => (value, None),
         Some((value, column)) => {
-            let millis = column
-                .strip_prefix(TTL_COLUMN)
-                .ok_or("more than one tab; escape tabs in keys and values as \\t")?;
-            (value, Some(ttl(millis.parse().ok())?))
+            let ttl = ttl_column(column)?;
+            (value, Some(ttl.ok_or("more than one tab; escape tabs in keys and values as \\t")?))
         }
     };
     Ok(Record { key: unescape(key)?.into(), value: unescape(value)?.into(), ttl })
+}
+
+/// The TTL in the third column of a TSV line; `None` if the column is something else.
+///
+/// # Errors
+/// Why the TTL is invalid.
+pub fn ttl_column(column: &str) -> Result<Option<Duration>, String> {
+    column.strip_prefix(TTL_COLUMN).map(|millis| ttl(millis.parse().ok())).transpose()
 }
 
 /// Validates a `ttl_ms` field; `None` stands for one that is not an unsigned integer.
@@ -205,7 +293,11 @@ pub fn escape(bytes: &[u8], text: &mut Vec<u8>) {
     }
 }
 
-fn unescape(text: &str) -> Result<Vec<u8>, String> {
+/// The bytes of a TSV column.
+///
+/// # Errors
+/// If it has an unknown escape.
+pub fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
     while let Some(byte) = rest.next() {

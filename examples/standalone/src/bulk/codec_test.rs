@@ -67,6 +67,14 @@ fn lines_are_as_the_help_says() {
 }
 
 #[test]
+fn a_dump_escapes_carriage_returns_and_a_leading_byte_order_mark() {
+    let mut text = b"earlier\r".to_vec();
+    let pair = pair("\u{feff}a\u{feff}".as_bytes(), b"\r1\r");
+    Format::Tsv.write_with_ttl(&pair, None, &mut text).unwrap();
+    assert_eq!(text, "earlier\r\\xef\\xbb\\xbfa\u{feff}\t\\x0d1\\x0d\n".as_bytes());
+}
+
+#[test]
 fn keys_may_stand_alone() {
     let alone = |format: Format| {
         let mut text = Vec::new();

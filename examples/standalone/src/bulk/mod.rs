@@ -1,4 +1,8 @@
-//! Line formats, and reading and writing the files of `dump` and `load`.
+//! The parts of the commands that process many keys.
+//!
+//! `codec` and `events` define the line formats, and `sink` writes them. `dump` also uses `ttls`, `atomic_file` and
+//! `partial_dump`. `load` sends `batches` and records its progress in a `checkpoint`, or prints a `preview`; its input is
+//! parsed by `crate::import`.
 
 pub mod atomic_file;
 pub mod batches;
@@ -6,6 +10,6 @@ pub mod checkpoint;
 pub mod codec;
 pub mod events;
 pub mod partial_dump;
+pub mod preview;
 pub mod sink;
-pub mod source;
 pub mod ttls;

@@ -7,15 +7,24 @@ use kvcore::api::Result;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::atomic_file::Part;
+use super::codec::Format;
+use crate::output::terminal;
 
 /// Takes what comes bit by bit.
 pub enum Sink {
     Stdout,
+    /// Stdout, with control characters escaped in the syntax of the format.
+    Terminal(Format),
     /// A file that is there only when all is in it.
     File(Part),
 }
 
 impl Sink {
+    /// Stdout, for lines of stored data.
+    pub fn lines(format: Format) -> Sink {
+        if *terminal::STDOUT { Sink::Terminal(format) } else { Sink::Stdout }
+    }
+
     /// Writes on, now; false if nobody reads any more, which is no error: whoever reads has what he wanted.
     ///
     /// # Errors
@@ -23,6 +32,10 @@ impl Sink {
     pub fn write(&mut self, bytes: &[u8]) -> Result<bool> {
         match self {
             Sink::Stdout => taken(&mut io::stdout().lock(), bytes),
+            Sink::Terminal(Format::Tsv) => Sink::Stdout.write(terminal::text(bytes).as_bytes()),
+            Sink::Terminal(Format::Json) => {
+                Sink::Stdout.write(terminal::json(&String::from_utf8_lossy(bytes)).as_bytes())
+            }
             Sink::File(part) => part.write(bytes).map(|()| true),
         }
     }
@@ -33,7 +46,7 @@ impl Sink {
     /// Those of [`Part::finish`].
     pub fn finish(self) -> Result<()> {
         match self {
-            Sink::Stdout => Ok(()),
+            Sink::Stdout | Sink::Terminal(_) => Ok(()),
             Sink::File(part) => part.finish(),
         }
     }

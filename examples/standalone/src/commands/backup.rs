@@ -16,6 +16,7 @@ use kvcore::api::{
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::args::endpoints::Target;
+use crate::args::path;
 use crate::output::{backup, progress_bar, report};
 use crate::signals::Listener;
 use crate::{logging, malloc};
@@ -26,6 +27,7 @@ const POLL: Duration = Duration::from_millis(50);
 #[derive(Args)]
 pub struct Backup {
     /// The backup file, or - for stdout. Written as DEST.part and renamed when complete
+    #[arg(value_parser = path::parser())]
     dest: PathBuf,
     /// Rate limit in uncompressed bytes per second; 0 for none
     #[arg(long, value_name = "BYTES", default_value = "100MiB")]
@@ -53,9 +55,10 @@ impl Backup {
 #[command(group = ArgGroup::new("into").required(true).args(["data_dir", "online"]))]
 pub struct Restore {
     /// The backup file, or - for stdin (only with --data-dir)
+    #[arg(value_parser = path::parser())]
     src: PathBuf,
     /// Create the data directory of a new cluster's first node
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = path::parser())]
     data_dir: Option<PathBuf>,
     /// Restore into the running cluster at --endpoints, which must never have been written to
     #[arg(long)]

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::args::consistency::Freshness;
 use crate::args::endpoints::{Target, retry};
+use crate::args::path;
 use crate::bulk::atomic_file::Part;
 use crate::bulk::codec::Format;
 use crate::bulk::partial_dump::Beginning;
@@ -23,6 +24,7 @@ use crate::output::{progress_bar, report};
 #[derive(Args)]
 pub struct Dump {
     /// Output file [default: stdout]. Written as FILE.part and renamed when complete
+    #[arg(value_parser = path::parser())]
     file: Option<PathBuf>,
     /// Only keys with this prefix
     #[arg(long)]
@@ -62,7 +64,7 @@ impl Dump {
         let before = beginning.lines;
         let mut sink = match self.file() {
             Some(file) => Sink::File(Part::resume(file, beginning.bytes)?),
-            None => Sink::Stdout,
+            None => Sink::lines(self.format),
         };
         let (client, _) = self.target.connect()?;
         let scan = client.scan(self.options(beginning.last))?;
@@ -113,19 +115,12 @@ impl Dump {
 
     /// All keys, or those behind the last one that was dumped.
     fn options(&self, last: Option<Bytes>) -> ScanOptions {
-        let prefix = self.prefix.clone().map(|prefix| Bytes::from(prefix.into_vec()));
-        let options = ScanOptions {
+        ScanOptions {
+            prefix: self.prefix.clone().map(|prefix| Bytes::from(prefix.into_vec())),
+            start: last.map(|last| [last.as_ref(), &[0]].concat().into()),
             consistency: self.freshness.consistency(),
             prefer: self.freshness.prefer(),
             ..ScanOptions::default()
-        };
-        match last {
-            None => ScanOptions { prefix, ..options },
-            Some(last) => ScanOptions {
-                start: Some([last.as_ref(), &[0]].concat().into()),
-                end: prefix.as_deref().and_then(behind),
-                ..options
-            },
         }
     }
 }
@@ -136,15 +131,6 @@ impl Dumped {
             0 => format!("dumped {}\n", self.dumped),
             before => format!("dumped {}, after {before} before\n", self.dumped),
         }
-    }
-}
-
-/// The first key behind all that begin with a prefix; None if there is nothing behind them.
-fn behind(prefix: &[u8]) -> Option<Bytes> {
-    let (last, before) = prefix.split_last()?;
-    match last.checked_add(1) {
-        Some(next) => Some([before, &[next]].concat().into()),
-        None => behind(before),
     }
 }
 
@@ -208,9 +194,7 @@ mod tests {
         assert_eq!(asked(&[], None), (None, None, None));
         assert_eq!(asked(&[], Some("k")), (None, key("k\0"), None));
         assert_eq!(asked(&["--prefix=ab"], None), (key("ab"), None, None));
-        assert_eq!(asked(&["--prefix=ab"], Some("abc")), (None, key("abc\0"), key("ac")));
-        assert_eq!(behind(b"a\xff"), key("b"));
-        assert_eq!(behind(b"\xff"), None);
+        assert_eq!(asked(&["--prefix=ab"], Some("abc")), (key("ab"), key("abc\0"), None));
         let stale = dump(&["--consistency=stale", "--prefer=nearest"]).unwrap().options(None);
         assert_eq!((stale.consistency, stale.prefer), (Consistency::Stale, Prefer::Nearest));
     }

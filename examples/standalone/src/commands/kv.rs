@@ -36,7 +36,7 @@ pub struct Put {
     /// Only if the key is absent
     #[arg(long, conflicts_with = "if_revision")]
     if_absent: bool,
-    /// Delete the key after this many seconds [default: never; removes an earlier TTL]
+    /// Delete the key after this long, such as 30 or 2h [default: never; removes an earlier TTL]
     #[arg(long, value_name = "SECONDS", value_parser = ttl::parse, allow_hyphen_values = true)]
     ttl: Option<Duration>,
     #[command(flatten)]
@@ -83,6 +83,9 @@ pub struct Get {
     /// Print a JSON object: key, value, revision, consistency; non-UTF-8 data as key_base64 or value_base64
     #[arg(long)]
     json: bool,
+    /// Write exactly the bytes of the value: no newline, and no escaping on a terminal
+    #[arg(long, conflicts_with_all = ["json", "revision"])]
+    raw: bool,
     #[command(flatten)]
     freshness: Freshness,
     #[command(flatten)]
@@ -104,6 +107,7 @@ impl Get {
         let key = bytes(self.key);
         let options = CallOptions { consistency, prefer, ..options };
         match client.get(key.clone(), options).wait()? {
+            Some(entry) if self.raw => report::print_raw(&entry.value).map(|()| ExitCode::SUCCESS),
             Some(entry) => {
                 let value = [&entry.value, b"\n".as_slice()].concat();
                 let text = match (self.json, self.revision) {
@@ -251,6 +255,8 @@ mod tests {
         assert!(line(&["--revision"]).is_ok_and(|line| line.get.revision));
         assert!(line(&["--json"]).is_ok_and(|line| line.get.json));
         assert!(line(&["--json", "--revision"]).is_err());
+        assert!(line(&["--raw", "--json"]).is_err());
+        assert!(line(&["--raw", "--revision"]).is_err());
         assert!(line(&["another"]).is_err());
     }
 }

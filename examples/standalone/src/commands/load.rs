@@ -1,6 +1,7 @@
 //! `distkv load`: imports key-value pairs, with a checkpoint for resuming.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -10,29 +11,34 @@ use kvcore::api::{Error, Kind, Result};
 use serde::Serialize;
 
 use crate::args::endpoints::Target;
+use crate::args::path;
 use crate::bulk::batches::Batches;
-use crate::bulk::checkpoint::Progress;
-use crate::bulk::codec::{Format, Record};
-use crate::bulk::source::{Place, Source};
+use crate::bulk::checkpoint::{Place, Progress};
+use crate::bulk::codec::Record;
+use crate::bulk::preview::Preview;
+use crate::import::{self, Receiver};
 use crate::output::{progress_bar, report};
 
-/// A batch is sent when it has that many bytes, however few its lines are.
+/// A batch is sent when it has that many bytes, however few its records are.
 const BATCH_BYTES: usize = 1024 * 1024;
 
 #[derive(Args)]
 pub struct Load {
-    /// Input file in the format of `dump`; `-` reads stdin, which cannot be resumed
+    /// Input file; `-` reads stdin, which cannot be resumed
+    #[arg(value_parser = path::parser())]
     file: PathBuf,
-    /// Input format
-    #[arg(long, value_enum, default_value_t = Format::Json)]
-    format: Format,
-    /// Resume an interrupted load from FILE.progress; start over if there is none
+    #[command(flatten)]
+    input: import::Options,
+    /// Check the whole input without a cluster, and print its format, its count and the first pairs
+    #[arg(long, conflicts_with = "resume")]
+    dry_run: bool,
+    /// Resume an interrupted load from FILE.progress, with the same flags; start over if there is none
     #[arg(long)]
     resume: bool,
-    /// Lines per batch, 1 to 10000; a batch is sent early once it reaches 1 MiB
+    /// Pairs per batch, 1 to 10000; a batch is sent early once it reaches 1 MiB
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     batch: u16,
-    /// Print a JSON object: loaded, before (lines from earlier runs)
+    /// Print a JSON object: loaded, before (pairs from earlier runs); with --dry-run: format, delimiter, encoding, count, first
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -42,140 +48,182 @@ pub struct Load {
 /// What is printed at the end.
 #[derive(Serialize)]
 struct Loaded {
-    /// Lines loaded now.
+    /// Pairs loaded now.
     loaded: u64,
-    /// Lines that had been loaded before.
+    /// Pairs that had been loaded before.
     before: u64,
 }
 
 impl Load {
-    /// Loads, and prints how many lines were.
+    /// Loads the input, and prints the number of pairs.
     ///
     /// # Errors
-    /// `InvalidArgument` for a line that makes no sense, when all before it is loaded; those of a put, but one
-    /// that may pass only after a minute.
+    /// `InvalidArgument` for an invalid record, once all before it are loaded; those of a put, but a transient one
+    /// only after a minute.
     pub fn run(self) -> Result<ExitCode> {
-        let (mut source, mut progress) = self.open()?;
-        let (client, _) = self.target.connect()?;
-        let begin = source.place();
-        let mut batches = Batches::new(client, begin);
-        let bar = progress_bar::bytes("loading", source.bytes())?;
-        let loaded = self.load(&mut source, &mut batches, &mut progress, &bar);
-        bar.finish_and_clear();
-        if let Some(progress) = &mut progress {
-            match &loaded {
-                Ok(()) => progress.remove()?,
-                // What went wrong is worth more than that this went wrong as well.
-                Err(_) => drop(progress.save(batches.acknowledged())),
-            }
-        }
-        loaded?;
-        let loaded = source.place().lines - begin.lines;
-        let told = Loaded { loaded, before: begin.lines };
-        let text = if self.json { report::json(&told)? } else { told.draw() };
+        let text = if self.dry_run { self.preview()? } else { self.load()? };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
     }
 
-    /// The lines, and what remembers them if there is a file to come back to.
-    fn open(&self) -> Result<(Source, Option<Progress>)> {
-        let stdin = self.file == Path::new("-");
-        let lasting = !stdin && fs::metadata(&self.file).is_ok_and(|there| there.is_file());
-        if self.resume && !lasting {
-            let error =
-                Error::new(Kind::InvalidArgument, "--resume requires an existing regular file");
-            return Err(error.with("file", self.file.display()));
-        }
-        let progress = lasting.then(|| Progress::of(&self.file));
-        progress.iter().try_for_each(Progress::check_replaceable)?;
-        let place = match &progress {
-            Some(progress) if self.resume => progress.read()?,
-            _ => Place::default(),
+    fn preview(&self) -> Result<String> {
+        let mut preview = Preview::default();
+        let detected = import::read(self.open()?.0, &self.file, &self.input, &mut preview)
+            .map_err(|error| self.with_file(error))?;
+        if self.json { preview.json(&detected) } else { Ok(preview.text(&detected)) }
+    }
+
+    fn load(&self) -> Result<String> {
+        let (progress, start) = self.checkpoint()?;
+        let (reader, bytes) = self.open()?;
+        let (client, _) = self.target.connect()?;
+        let bar = progress_bar::bytes("loading", bytes)?;
+        let mut loader = Loader {
+            batches: Batches::new(client, start),
+            batch: Batch::default(),
+            batch_records: self.batch.into(),
+            progress,
+            start,
+            records: 0,
+            write_failed: false,
+            bar: &bar,
         };
-        let source = if stdin { Source::stdin() } else { Source::file(&self.file, place)? };
-        match &progress {
-            // What it says is of an earlier load, and nobody may take it for this one's.
-            Some(progress) if !self.resume => progress.remove()?,
-            _ => {}
+        let loaded = match import::read(bar.wrap_read(reader), &self.file, &self.input, &mut loader)
+        {
+            Err(error) if loader.write_failed => Err(error),
+            Err(error) => loader.finish().and(Err(self.with_file(error))),
+            Ok(_) if loader.records < start.records => Err(self.with_file(mismatch(start))),
+            Ok(_) => loader.finish(),
+        };
+        bar.finish_and_clear();
+        if let Some(progress) = &mut loader.progress {
+            match &loaded {
+                Ok(()) => progress.remove()?,
+                // The first error is the one to report.
+                Err(_) => drop(progress.save(loader.batches.acknowledged())),
+            }
         }
-        Ok((source, progress))
+        loaded?;
+        let loaded = Loaded { loaded: loader.records - start.records, before: start.records };
+        if self.json { report::json(&loaded) } else { Ok(loaded.draw()) }
     }
 
-    fn load(
-        &self,
-        source: &mut Source,
-        batches: &mut Batches,
-        progress: &mut Option<Progress>,
-        bar: &ProgressBar,
-    ) -> Result<()> {
-        loop {
-            let Taken { puts, end, next } = self.take(source);
-            if !puts.is_empty() {
-                batches.send(puts, end)?;
-            }
-            let acknowledged = batches.acknowledged();
-            if let Some(progress) = progress {
-                progress.note(acknowledged)?;
-            }
-            bar.set_position(acknowledged.offset);
-            match next {
-                Next::More => {}
-                Next::Nothing => return batches.finish(),
-                Next::Bad(error) => {
-                    batches.finish()?;
-                    return Err(error);
-                }
-            }
-        }
+    fn is_stdin(&self) -> bool {
+        self.file == Path::new("-")
     }
 
-    /// The next batch.
-    fn take(&self, source: &mut Source) -> Taken {
-        let (mut puts, mut bytes, mut line) = (Vec::new(), 0, Vec::new());
-        let mut end = source.place();
-        while puts.len() < usize::from(self.batch) && bytes < BATCH_BYTES {
-            match source.next(&mut line) {
-                Ok(true) => {}
-                Ok(false) => return Taken { puts, end, next: Next::Nothing },
-                Err(error) => {
-                    let error = error.with("file", self.file.display());
-                    return Taken { puts, end, next: Next::Bad(error) };
-                }
-            }
-            match self.format.read(&line) {
-                Ok(record) => {
-                    bytes += record.key.len() + record.value.len();
-                    puts.push(record);
-                    end = source.place();
-                }
-                Err(what) => {
-                    let what = format!("invalid input line: {what}");
-                    let error = Error::new(Kind::InvalidArgument, what)
-                        .with("file", self.file.display())
-                        .with("line", source.place().lines);
-                    return Taken { puts, end, next: Next::Bad(error) };
-                }
-            }
+    fn with_file(&self, error: Error) -> Error {
+        error.with("file", self.file.display())
+    }
+
+    /// The input, and its size if that is known.
+    fn open(&self) -> Result<(Box<dyn Read>, Option<u64>)> {
+        if self.is_stdin() {
+            return Ok((Box::new(io::stdin().lock()), None));
         }
-        Taken { puts, end, next: Next::More }
+        let refused = |cause: &str| self.with_file(Error::new(Kind::InvalidArgument, cause));
+        let unreadable = |error: io::Error| refused("the file cannot be read").because(error);
+        let file = File::open(&self.file).map_err(unreadable)?;
+        let metadata = file.metadata().map_err(unreadable)?;
+        if metadata.is_dir() {
+            return Err(refused("the input is a directory, not a file"));
+        }
+        Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
+    }
+
+    /// The checkpoint if the input is a regular file, and the place after which to load.
+    fn checkpoint(&self) -> Result<(Option<Progress>, Place)> {
+        if self.is_stdin() || !fs::metadata(&self.file).is_ok_and(|metadata| metadata.is_file()) {
+            if self.resume {
+                let message = "--resume requires an existing regular file";
+                return Err(self.with_file(Error::new(Kind::InvalidArgument, message)));
+            }
+            return Ok((None, Place::default()));
+        }
+        let progress = Progress::of(&self.file);
+        progress.check_replaceable()?;
+        if !self.resume {
+            // A later --resume must not take the checkpoint of an earlier load for this one's.
+            progress.remove()?;
+        }
+        let start = progress.read()?;
+        Ok((Some(progress), start))
     }
 }
 
-/// What was read of a source.
-struct Taken {
-    puts: Vec<Record>,
-    /// Where the last of them ends.
+fn mismatch(checkpoint: Place) -> Error {
+    let message = "the checkpoint does not match the file or the flags; load it without --resume";
+    Error::new(Kind::InvalidArgument, message).with("offset", checkpoint.offset)
+}
+
+/// The records that are not sent yet.
+#[derive(Default)]
+struct Batch {
+    records: Vec<Record>,
+    bytes: usize,
     end: Place,
-    next: Next,
 }
 
-/// What follows it.
-enum Next {
-    /// More lines, perhaps.
-    More,
-    Nothing,
-    /// A line that makes no sense, or that cannot be read.
-    Bad(Error),
+impl Batch {
+    fn add(&mut self, record: Record, end: Place) {
+        self.bytes += record.key.len() + record.value.len();
+        self.records.push(record);
+        self.end = end;
+    }
+
+    fn is_full(&self, records: usize) -> bool {
+        self.records.len() >= records || self.bytes >= BATCH_BYTES
+    }
+}
+
+/// Sends the records after `start`. Those before it are parsed again, since a header, an encoding or an enclosing
+/// array determines how the later ones are read.
+struct Loader<'a> {
+    batches: Batches,
+    batch: Batch,
+    batch_records: usize,
+    progress: Option<Progress>,
+    start: Place,
+    /// Records parsed, including those up to `start`.
+    records: u64,
+    write_failed: bool,
+    bar: &'a ProgressBar,
+}
+
+impl Loader<'_> {
+    fn send(&mut self) -> Result<()> {
+        let Batch { records, end, .. } = std::mem::take(&mut self.batch);
+        if !records.is_empty() {
+            self.batches.send(records, end)?;
+        }
+        let acknowledged = self.batches.acknowledged();
+        self.progress.as_mut().map_or(Ok(()), |progress| progress.note(acknowledged))
+    }
+
+    fn finish(&mut self) -> Result<()> {
+        self.send()?;
+        self.batches.finish()
+    }
+}
+
+impl Receiver for Loader<'_> {
+    fn record(&mut self, record: Record, offset: u64) -> Result<()> {
+        self.records += 1;
+        if self.records == self.start.records && offset != self.start.offset {
+            return Err(mismatch(self.start));
+        }
+        if self.records > self.start.records {
+            self.batch.add(record, Place { offset, records: self.records });
+        }
+        if self.batch.is_full(self.batch_records) {
+            self.send().inspect_err(|_| self.write_failed = true)?;
+        }
+        Ok(())
+    }
+
+    fn warning(&mut self, message: String) {
+        self.bar.suspend(|| report::say(&format!("warning: {message}")));
+    }
 }
 
 impl Loaded {
@@ -204,29 +252,16 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_has_so_many_lines_or_so_many_bytes() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("file");
-        let huge = "v".repeat(BATCH_BYTES);
-        fs::write(&path, format!("a\t1\nb\t2\nc\t{huge}\nd\t4\nbad\ne\t5\n")).unwrap();
-        let load = load(&["--format=tsv", "--batch=2", path.to_str().unwrap()]).unwrap();
-        let (mut source, progress) = load.open().unwrap();
-        assert!(progress.is_some());
-        let mut take = || {
-            let Taken { puts, end, next } = load.take(&mut source);
-            let keys: Vec<_> = puts.into_iter().map(|put| put.key).collect();
-            (keys, end.lines, next)
+    fn a_batch_is_full_after_so_many_records_or_so_many_bytes() {
+        let mut batch = Batch::default();
+        let mut add = |value: usize, most| {
+            batch.add(Record::new("k", vec![0; value]), Place::default());
+            batch.is_full(most)
         };
-        let (keys, end, next) = take();
-        assert_eq!((keys, end), (vec!["a".into(), "b".into()], 2));
-        assert!(matches!(next, Next::More));
-        let (keys, end, next) = take();
-        assert_eq!((keys, end), (vec!["c".into()], 3));
-        assert!(matches!(next, Next::More));
-        let (keys, end, next) = take();
-        assert_eq!((keys, end), (vec!["d".into()], 4));
-        let Next::Bad(error) = next else { panic!("the fifth line is taken for good") };
-        assert!(error.message().contains("line=`5`"), "{error}");
+        assert_eq!(
+            [add(1, 2), add(1, 2), add(1, 9), add(BATCH_BYTES, 9)],
+            [false, true, false, true]
+        );
     }
 
     #[test]
@@ -235,18 +270,29 @@ mod tests {
         let path = dir.path().join("file");
         let path = path.to_str().unwrap();
         fs::write(path, "a\t1\nb\t2\n").unwrap();
-        let place = Place { offset: 4, lines: 1 };
+        let place = Place { offset: 4, records: 1 };
         Progress::of(Path::new(path)).save(place).unwrap();
-        assert_eq!(load(&["--resume", path]).unwrap().open().unwrap().0.place(), place);
-        assert_eq!(load(&[path]).unwrap().open().unwrap().0.place(), Place::default());
-        let (again, _) = load(&["--resume", path]).unwrap().open().unwrap();
-        assert_eq!(again.place(), Place::default(), "it was forgotten");
+        let start = |line: &[&str]| load(line).unwrap().checkpoint().unwrap().1;
+        assert_eq!(start(&["--resume", path]), place);
+        assert_eq!(start(&[path]), Place::default());
+        assert_eq!(start(&["--resume", path]), Place::default(), "it was forgotten");
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        for path in [dir.path().join("absent"), dir.path().to_owned()] {
+            let path = path.to_str().unwrap();
+            let error = load(&[path]).unwrap().open().err().unwrap();
+            assert_eq!(error.kind(), Kind::InvalidArgument);
+            assert!(error.message().contains(path), "{error}");
+        }
     }
 
     #[test]
     fn only_a_file_can_be_resumed() {
         for gone in ["-", "/nowhere/to/be/found"] {
-            let error = load(&["--resume", gone]).unwrap().open().err().unwrap();
+            let error = load(&["--resume", gone]).unwrap().checkpoint().err().unwrap();
             assert_eq!(error.kind(), Kind::InvalidArgument);
             assert!(error.message().contains(gone), "{error}");
         }

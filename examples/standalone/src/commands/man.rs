@@ -9,12 +9,14 @@ use clap_mangen::Man;
 use kvcore::api::{Error, Kind, Result};
 
 use crate::CommandLine;
+use crate::args::path;
 use crate::bulk::sink::Sink;
 use crate::output::report;
 
 #[derive(Args)]
 pub struct Manual {
     /// Write all man pages to this directory and print their paths [default: print the main page to stdout]
+    #[arg(value_parser = path::parser())]
     dir: Option<PathBuf>,
 }
 

@@ -7,12 +7,14 @@ use clap::Args;
 use kvcore::api::{self, Error, Inspection, Kind, Result};
 
 use super::backup;
+use crate::args::path;
 use crate::logging;
 use crate::output::report;
 
 #[derive(Args)]
 pub struct Inspect {
     /// The node's data directory
+    #[arg(value_parser = path::parser())]
     dir: PathBuf,
     /// Print a JSON object
     #[arg(long)]
@@ -33,7 +35,7 @@ impl Inspect {
 #[derive(Args)]
 pub struct Verify {
     /// A stopped node's data directory, a backup file, or - for a backup on stdin
-    #[arg(value_name = "PATH")]
+    #[arg(value_name = "PATH", value_parser = path::parser())]
     dir: PathBuf,
     /// Print a JSON object
     #[arg(long)]

@@ -7,16 +7,17 @@ use clap::Args;
 use kvcore::api::{self, Error, Kind, Result, Survival};
 
 use super::backup::{destination, is_stream};
+use crate::args::path;
 use crate::logging;
 use crate::output::{backup, progress_bar, report};
 
 #[derive(Args)]
 pub struct Salvage {
     /// The data directories of all surviving nodes, which must be stopped
-    #[arg(required = true, value_name = "DIR")]
+    #[arg(required = true, value_name = "DIR", value_parser = path::parser())]
     dirs: Vec<PathBuf>,
     /// The backup file, or - for stdout. Without it, only the report is printed
-    #[arg(long, value_name = "DEST")]
+    #[arg(long, value_name = "DEST", value_parser = path::parser())]
     out: Option<PathBuf>,
     /// Write the backup even if the report says that data is MISSING or PARTIAL
     #[arg(long)]

@@ -14,8 +14,8 @@ use crate::bulk::sink::Sink;
 
 #[derive(Args)]
 pub struct Scan {
-    /// Only keys with this prefix
-    #[arg(long, conflicts_with_all = ["start", "end"])]
+    /// Only keys with this prefix; --start and --end narrow the range further
+    #[arg(long)]
     prefix: Option<OsString>,
     /// Start of the range, inclusive [default: unbounded]
     #[arg(long, value_name = "KEY")]
@@ -50,7 +50,7 @@ impl Scan {
         let (client, _) = self.target.connect()?;
         let (format, keys_only) = (self.format(), self.keys_only);
         let scan = client.scan(self.options())?;
-        let mut sink = Sink::Stdout;
+        let mut sink = Sink::lines(format);
         let mut text = Vec::new();
         loop {
             let pairs = scan.next().wait()?;
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_a_prefix_or_has_ends() {
+    fn a_range_has_a_prefix_and_bounds() {
         let all = options(&[]).unwrap();
         assert!(all.prefix.is_none() && all.start.is_none() && all.end.is_none());
         assert!(!all.reverse && !all.keys_only && all.limit.is_none());
@@ -113,8 +113,8 @@ mod tests {
         assert_eq!(prefix.prefix, Some("a".into()));
         assert!(prefix.keys_only && prefix.consistency == Consistency::Lease);
         assert_eq!(prefix.prefer, Prefer::Nearest);
-        assert!(options(&["--prefix=a", "--start=a"]).is_err());
-        assert!(options(&["--prefix=a", "--end=a"]).is_err());
+        let both = options(&["--prefix=a", "--start=a1"]).unwrap();
+        assert_eq!((both.prefix, both.start), (Some("a".into()), Some("a1".into())));
         assert!(options(&["--limit=-1"]).is_err());
     }
 }

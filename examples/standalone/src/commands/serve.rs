@@ -12,7 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::{Handle, Signals};
 
-use crate::args::environment;
+use crate::args::{environment, path};
 use crate::config::Settings;
 use crate::output::report;
 use crate::{logging, malloc};
@@ -48,6 +48,7 @@ impl Serve {
     /// Those of the settings, of [`Node::start`] and of [`Node::departed`]; what went wrong while closing.
     pub fn run(self) -> Result<ExitCode> {
         let path = self.config.or_else(|| environment::get("config").map(PathBuf::from));
+        let path = path.map(path::expand);
         let read = || -> Result<Settings> {
             let file = path.as_deref().map(Settings::read).transpose()?.unwrap_or_default();
             Ok(Settings::from_environment(environment::get)?.over(file))

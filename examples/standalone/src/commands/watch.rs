@@ -1,7 +1,7 @@
 //! `distkv watch`: prints the changes of a key or a prefix until it is stopped.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::process::ExitCode;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -84,7 +84,7 @@ impl Watch {
 }
 
 fn print(watch: &api::Watch, format: Format) -> Result<()> {
-    let terminal = io::stdout().is_terminal();
+    let mut output = Sink::lines(format);
     loop {
         let Some(event) = watch.recv_timeout(PIPE_CHECK)? else {
             if sink::is_closed(&io::stdout()) {
@@ -100,10 +100,7 @@ fn print(watch: &api::Watch, format: Format) -> Result<()> {
         {
             events::write(format, &event, &mut text)?;
         }
-        if terminal {
-            text = events::escape_controls(format, &text);
-        }
-        if !Sink::Stdout.write(&text)? {
+        if !output.write(&text)? {
             return Ok(());
         }
     }

@@ -11,6 +11,8 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use crate::output::terminal;
+
 /// The value of `--log-format`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, ValueEnum)]
 pub enum LogFormat {
@@ -24,8 +26,9 @@ impl LogFormat {
     pub(super) fn line(self, record: &str) -> String {
         let mut line = String::with_capacity(record.len() + 1);
         for c in record.strip_suffix('\n').unwrap_or(record).chars() {
+            let control = if *terminal::STDERR { terminal::is_control(c) } else { c.is_control() };
             match self {
-                _ if !c.is_control() && !matches!(c, '\u{2028}' | '\u{2029}') => line.push(c),
+                _ if !control && !matches!(c, '\u{2028}' | '\u{2029}') => line.push(c),
                 LogFormat::Text => line.extend(c.escape_default()),
                 LogFormat::Json => line.push_str(&format!("\\u{:04x}", u32::from(c))),
             }

@@ -5,3 +5,4 @@ pub mod moves;
 pub mod progress_bar;
 pub mod report;
 pub mod table;
+pub mod terminal;

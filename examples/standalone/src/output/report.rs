@@ -6,13 +6,21 @@ use std::io::Write;
 use kvcore::api::Inspection;
 use kvcore::api::{Error, MemberStatus, Result};
 
-use super::table;
+use super::{table, terminal};
 
-/// Writes a result to stdout, now.
+/// Writes a result to stdout, now. On a terminal, control characters other than tabs and newlines are escaped.
 ///
 /// # Errors
 /// `Internal` if stdout takes no more, `StorageFull` if it is a file on a full disk.
 pub fn print(result: &[u8]) -> Result<()> {
+    if *terminal::STDOUT { print_raw(terminal::text(result).as_bytes()) } else { print_raw(result) }
+}
+
+/// Writes exactly these bytes to stdout, even if it is a terminal.
+///
+/// # Errors
+/// As [`print()`].
+pub fn print_raw(result: &[u8]) -> Result<()> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(result)?;
     stdout.flush()?;
@@ -50,6 +58,7 @@ pub fn print_number(
 
 /// Writes one line to stderr.
 pub fn say(line: &str) {
+    let line = if *terminal::STDERR { &terminal::text(line.as_bytes()) } else { line };
     // There is nowhere left to complain to if stderr is closed; the exit code says the rest.
     drop(writeln!(std::io::stderr(), "{line}"));
 }
@@ -60,6 +69,7 @@ pub fn say(line: &str) {
 /// `Internal`; a defect.
 pub fn json<T: serde::Serialize>(value: &T) -> Result<String> {
     serde_json::to_string_pretty(value)
+        .map(|text| if *terminal::STDOUT { terminal::json(&text) } else { text })
         .map(|text| text + "\n")
         .map_err(|error| Error::internal("a report cannot be written as json").because(error))
 }

@@ -6,6 +6,8 @@ use bytesize::ByteSize;
 use console::{Alignment, Term, measure_text_width, pad_str, truncate_str};
 use kvcore::api::Result;
 
+use super::terminal;
+
 /// What a text without a terminal is made for.
 const COLUMNS: usize = 80;
 
@@ -66,6 +68,8 @@ pub fn lines<const N: usize>(
     heading: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> impl Iterator<Item = String> {
+    let escape = |cell: String| if *terminal::STDOUT { terminal::cell(&cell) } else { cell };
+    let rows = rows.into_iter().map(|row| row.map(escape));
     let rows: Vec<_> = std::iter::once(heading.map(String::from)).chain(rows).collect();
     let mut widths = [0; N];
     for row in &rows {
@@ -105,6 +109,7 @@ impl Screen {
     /// `Internal` if the terminal is gone.
     pub fn draw(&mut self, text: &str) -> Result<()> {
         let (rows, columns) = self.terminal.size();
+        let text = terminal::text(text.as_bytes());
         let shown: Vec<_> = text
             .lines()
             .take(usize::from(rows).saturating_sub(1))

@@ -12,6 +12,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::authority::Authority;
 use super::pem_files::{self, CA_CERT, CA_KEY, CERT, KEY};
+use crate::args::path;
 use crate::output::report;
 
 /// Certificates are backdated, so that a host whose clock is behind accepts them.
@@ -23,6 +24,7 @@ pub enum Certs {
     /// Create a certificate authority: ca.crt and ca.key.
     Ca {
         /// Directory for the CA; its key gives full access to the cluster
+        #[arg(value_parser = path::parser())]
         dir: PathBuf,
         /// Days until the CA expires
         #[arg(long, value_name = "N", default_value_t = 3650, value_parser = clap::value_parser!(u16).range(1..=MAX_DAYS))]
@@ -51,10 +53,10 @@ pub enum Certs {
 #[derive(Args)]
 pub struct Issue {
     /// Directory with ca.crt, which may be a bundle, and ca.key
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = path::parser())]
     ca: PathBuf,
     /// Directory for ca.crt, tls.crt and tls.key; pass it to --tls-dir
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = path::parser())]
     out: PathBuf,
     /// Days until the certificate expires, at the latest with its CA
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=MAX_DAYS))]

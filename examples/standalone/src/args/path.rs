@@ -1,0 +1,16 @@
+//! Path arguments, in which a leading `~` means the home directory.
+
+use std::path::PathBuf;
+
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use kvcore::api::resolve_path;
+
+/// Resolves a path that begins with `~`. Other paths stay as given, since commands print them and `-` is a stream.
+pub fn expand(path: PathBuf) -> PathBuf {
+    if path.starts_with("~") { resolve_path(&path) } else { path }
+}
+
+/// The parser of a path argument.
+pub fn parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().map(expand)
+}
