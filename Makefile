@@ -305,7 +305,7 @@ sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n repl
 	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
-fuzz: TARGET ?= abi backup config keys log records wire
+fuzz: TARGET ?= abi backup config import keys log records wire
 fuzz: setup ## fuzz untrusted input and on-disk formats: MINUTES=n per target, TARGET=name for one target
 	scripts/fuzz.sh $(MINUTES) $(TARGET)
 

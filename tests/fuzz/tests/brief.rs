@@ -70,6 +70,11 @@ fn config() {
 }
 
 #[test]
+fn import() {
+    briefly("import", fuzz::import, 8000);
+}
+
+#[test]
 fn keys() {
     briefly("keys", fuzz::keys, 20_000);
 }
