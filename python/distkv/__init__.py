@@ -18,7 +18,7 @@ import atexit
 import importlib
 from types import ModuleType
 
-from . import _deferred, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
+from . import _client_mapping, _deferred, _gevent, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
 from ._access import AccessList, Grant, RoleInfo, UserInfo
 from ._backup import BackupInfo
 from ._coordination import Fence, Ttl
@@ -129,7 +129,9 @@ def __getattr__(name: str) -> ModuleType:
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
+_client_mapping.install()
 _settings.describe(Node, _native.NODE_SETTINGS)
 # These run in reverse order, so records from closing are delivered too.
 atexit.register(_logs.finish)
 atexit.register(_native.close_all)
+atexit.register(_gevent.stop)

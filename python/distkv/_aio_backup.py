@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from os import PathLike
 from typing import Any, cast
 
 from . import _native
 from ._backup import BackupInfo
+from ._types import Duration, FilePath, Size
 
 
 class BackupMethods:
@@ -14,22 +14,18 @@ class BackupMethods:
 
     _client: Any
 
-    async def backup(
-        self, path: str | PathLike[str], *, rate: int | None = None, timeout: float | None = None
-    ) -> BackupInfo:
+    async def backup(self, path: FilePath, *, rate: Size | None = None, timeout: Duration | None = None) -> BackupInfo:
         """Writes a backup of the whole cluster at one instant to a file."""
         return cast(BackupInfo, await self._client.backup(path, rate=rate, timeout=timeout))
 
-    async def restore(
-        self, path: str | PathLike[str], *, revision_floor: int = 0, timeout: float | None = None
-    ) -> BackupInfo:
+    async def restore(self, path: FilePath, *, revision_floor: int = 0, timeout: Duration | None = None) -> BackupInfo:
         """Restores a backup file into this cluster, which must never have been written to."""
         return cast(BackupInfo, await self._client.restore(path, revision_floor=revision_floor, timeout=timeout))
 
 
 async def restore(
-    path: str | PathLike[str],
-    data_dir: str | PathLike[str],
+    path: FilePath,
+    data_dir: FilePath,
     *,
     partitions: int | None = None,
     replication_factor: int | None = None,
@@ -40,7 +36,7 @@ async def restore(
     return await awaited.restore(path, data_dir, partitions, replication_factor, revision_floor)
 
 
-async def verify_backup(path: str | PathLike[str]) -> BackupInfo:
+async def verify_backup(path: FilePath) -> BackupInfo:
     """Reads a backup file completely and checks it. See `distkv.verify_backup`."""
     awaited = _native.Awaited()
     return await awaited.verify_backup(path)

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._errors import ClosedError, Error, ForkedError, InvalidArgumentError
-from ._native import Event
+from ._native import Event, timeout_seconds
+from ._types import Duration
 
 if TYPE_CHECKING:
-    from ._native import _Bytes, _Lease, _Ttl
+    from ._native import _Bytes, _Lease
 
 _Handle = TypeVar("_Handle", bound=AbstractAsyncContextManager[Any])
 
@@ -21,7 +22,8 @@ _Handle = TypeVar("_Handle", bound=AbstractAsyncContextManager[Any])
 _EVENTS_PER_TURN = 64
 
 
-def _limit(timeout: float | None) -> asyncio.Timeout:
+def _limit(given: Duration | None) -> asyncio.Timeout:
+    timeout = timeout_seconds(given)
     if timeout is not None and not 0 <= timeout <= 1e9:
         raise InvalidArgumentError(
             f"time out of range; argument=`timeout` value=`{timeout}` allowed=`0 to 1000000000 seconds`"
@@ -58,7 +60,7 @@ class Watch:
             await self._native._ready()
         return cast(Event, event)
 
-    async def next(self, timeout: float | None = None) -> Event | None:
+    async def next(self, timeout: Duration | None = None) -> Event | None:
         """Returns the next event, or None if there is none within `timeout` seconds. ClosedError after `close`."""
         try:
             async with _limit(timeout):
@@ -104,7 +106,7 @@ class _Renewed:
         """Whether it may have ended. Once true, it stays true."""
         return cast(bool, self._native.lost)
 
-    async def wait_lost(self, timeout: float | None = None) -> bool:
+    async def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`."""
         try:
             async with _limit(timeout):
@@ -232,7 +234,7 @@ class CoordinationMethods:
         initial: bool = False,
         mark_synced: bool = False,
         cursor: str | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> PendingWatch:
         """Opens a `Watch` of a key or prefix. Use `await`, `async with` or `async for`; it is active from then on."""
         return PendingWatch(
@@ -242,41 +244,43 @@ class CoordinationMethods:
             ),
         )
 
-    async def ttl(self, key: _Bytes, *, timeout: float | None = None) -> Ttl | None:
+    async def ttl(self, key: _Bytes, *, timeout: Duration | None = None) -> Ttl | None:
         """Returns when a key expires, or None if the key is absent."""
         return cast(Ttl | None, await self._client.ttl(key, timeout=timeout))
 
     async def set_ttl(
-        self, key: _Bytes, ttl: _Ttl | None, *, if_revision: int | None = None, timeout: float | None = None
+        self, key: _Bytes, ttl: Duration | None, *, if_revision: int | None = None, timeout: Duration | None = None
     ) -> bool:
         """Gives a key a new TTL, or with None removes its TTL. Returns whether the key exists."""
         return cast(bool, await self._client.set_ttl(key, ttl, if_revision=if_revision, timeout=timeout))
 
-    def lease(self, ttl: _Ttl = 10.0, *, timeout: float | None = None) -> Pending[Lease]:
+    def lease(self, ttl: Duration = 10.0, *, timeout: Duration | None = None) -> Pending[Lease]:
         """Creates a `Lease`. Use `await` or `async with`."""
         return Pending(Lease, lambda: self._client.lease(ttl, timeout=timeout))
 
-    async def revoke_lease(self, lease: _Lease, *, timeout: float | None = None) -> None:
+    async def revoke_lease(self, lease: _Lease, *, timeout: Duration | None = None) -> None:
         """Revokes a lease of any process, given its id, and waits until its keys are deleted."""
         await self._client.revoke_lease(lease, timeout=timeout)
 
-    def lock(self, name: _Bytes, *, ttl: _Ttl = 10.0, timeout: float | None = None) -> Pending[Lock]:
+    def lock(self, name: _Bytes, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Pending[Lock]:
         """Waits for a `Lock`; ConflictError after `timeout` seconds (None: no limit). Use `await` or `async with`."""
         return Pending(Lock, lambda: self._client.lock(name, ttl=ttl, timeout=timeout))
 
-    async def try_lock(self, name: _Bytes, *, ttl: _Ttl = 10.0) -> Lock | None:
+    async def try_lock(self, name: _Bytes, *, ttl: Duration = 10.0) -> Lock | None:
         """Like `lock`, but returns None instead of waiting if the lock is held."""
         native = await self._client.try_lock(name, ttl=ttl)
         return None if native is None else Lock(native)
 
-    def campaign(self, name: _Bytes, value: _Bytes, *, ttl: _Ttl = 10.0, timeout: float | None = None) -> Pending[Lock]:
+    def campaign(
+        self, name: _Bytes, value: _Bytes, *, ttl: Duration = 10.0, timeout: Duration | None = None
+    ) -> Pending[Lock]:
         """Waits until elected, and gives the leadership as a `Lock`. Use `await` or `async with`."""
         return Pending(Lock, lambda: self._client.campaign(name, value, ttl=ttl, timeout=timeout))
 
-    async def leader(self, name: _Bytes, *, timeout: float | None = None) -> Entry | None:
+    async def leader(self, name: _Bytes, *, timeout: Duration | None = None) -> Entry | None:
         """Returns the leader of an election as an `Entry` whose revision is its token, or None if there is none."""
         return cast(Entry | None, await self._client.leader(name, timeout=timeout))
 
-    def observe(self, name: _Bytes, *, timeout: float | None = None) -> PendingWatch:
+    def observe(self, name: _Bytes, *, timeout: Duration | None = None) -> PendingWatch:
         """Opens a `Watch` of an election's leader. Use `await`, `async with` or `async for`."""
         return PendingWatch(Watch, lambda: self._client.observe(name, timeout=timeout))

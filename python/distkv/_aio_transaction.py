@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
 from ._deferred import reject_deferred
 from ._native import Check
+from ._types import Duration
 
 if TYPE_CHECKING:
-    from ._native import _Bytes, _Consistency, _Fence, _Lease, _Prefer, _Ttl, _Write
+    from ._native import _Bytes, _Consistency, _Fence, _Lease, _Prefer, _Write
 
 _T = TypeVar("_T")
 
@@ -71,7 +72,7 @@ class Transaction:
         )
         return cast(list[Any], await scan)
 
-    def put(self, key: _Bytes, value: _Bytes, *, ttl: _Ttl | None = None, lease: _Lease | None = None) -> None:
+    def put(self, key: _Bytes, value: _Bytes, *, ttl: Duration | None = None, lease: _Lease | None = None) -> None:
         """Sets the value of a key when the transaction commits."""
         self._attempt.put(key, value, ttl=ttl, lease=lease)
 
@@ -91,11 +92,11 @@ class TransactionMethods:
 
     @overload
     async def transact(
-        self, function: Callable[[Transaction], Awaitable[_T]], *, timeout: float | None = None
+        self, function: Callable[[Transaction], Awaitable[_T]], *, timeout: Duration | None = None
     ) -> _T: ...
     @overload
-    async def transact(self, function: Callable[[Transaction], _T], *, timeout: float | None = None) -> _T: ...
-    async def transact(self, function: Callable[[Transaction], Any], *, timeout: float | None = None) -> Any:
+    async def transact(self, function: Callable[[Transaction], _T], *, timeout: Duration | None = None) -> _T: ...
+    async def transact(self, function: Callable[[Transaction], Any], *, timeout: Duration | None = None) -> Any:
         """Runs `function`, usually a coroutine function, in a transaction and returns its result; see
         `distkv.Client.transact`. Cancellation commits nothing, unless the commit was already sent."""
         attempt = self._client._begin(function, timeout)
@@ -130,12 +131,12 @@ class TransactionMethods:
         writes: Iterable[_Write],
         *,
         fence: _Fence | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write."""
         return cast(list[int | bool], await self._client.commit(checks, writes, fence=fence, timeout=timeout))
 
-    async def increment(self, key: _Bytes, by: int = 1, *, timeout: float | None = None) -> int:
+    async def increment(self, key: _Bytes, by: int = 1, *, timeout: Duration | None = None) -> int:
         """Atomically adds `by` to a decimal integer and returns the new value."""
         return cast(int, await self._client.increment(key, by, timeout=timeout))
 
@@ -145,11 +146,11 @@ class TransactionMethods:
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Returns the number of keys with a prefix; without one, of all keys."""
         return cast(int, await self._client.count(prefix, consistency=consistency, prefer=prefer, timeout=timeout))
 
-    async def delete_prefix(self, prefix: _Bytes, *, allow_all: bool = False, timeout: float | None = None) -> int:
+    async def delete_prefix(self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None) -> int:
         """Deletes the keys with a prefix, not atomically, and returns their number."""
         return cast(int, await self._client.delete_prefix(prefix, allow_all=allow_all, timeout=timeout))

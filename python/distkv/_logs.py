@@ -13,7 +13,7 @@ import time
 import traceback
 from collections.abc import Callable
 
-from . import _native
+from . import _gevent, _native
 
 _POLL_SECONDS = 0.1
 _FLUSH_SECONDS = 2.0
@@ -77,7 +77,8 @@ class _Forwarder:
         deadline = time.monotonic() + _FLUSH_SECONDS
         while still_needed():
             self._wake.set()
-            if self._ended.wait(0.01):
+            # Without monkey patching, waiting for the event would block other greenlets.
+            if self._ended.wait(0 if _gevent.sleep(0.002) else 0.01):
                 return True
             if time.monotonic() > deadline:
                 self.overdue = True

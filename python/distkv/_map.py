@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import ItemsView, Iterator, MutableMapping, ValuesView
-from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from collections.abc import ItemsView, Iterator, KeysView, MutableMapping, ValuesView
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from ._errors import ConflictError
-from ._native import Client
+from ._native import Client, to_bytes
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -38,10 +37,10 @@ class Map(MutableMapping[bytes, bytes]):
 
     def __init__(self, client: Client, prefix: _Bytes = b"") -> None:
         self._client = client
-        self._prefix = _bytes("prefix", prefix)
+        self._prefix = to_bytes("prefix", prefix)
 
     def _key(self, key: object) -> bytes:
-        return self._prefix + _bytes("key", key)
+        return self._prefix + to_bytes("key", key)
 
     def __getitem__(self, key: _Bytes) -> bytes:
         value = self._client.get(self._key(key))
@@ -68,17 +67,25 @@ class Map(MutableMapping[bytes, bytes]):
             yield key.removeprefix(self._prefix)
 
     def __len__(self) -> int:
-        return sum(1 for _ in self._client.scan(prefix=self._prefix, keys_only=True))
+        return self._client.count(self._prefix)
 
     def __bool__(self) -> bool:
-        return next(self._client.scan(prefix=self._prefix, keys_only=True, limit=1), None) is not None
+        return self._first() is not None
+
+    def _first(self) -> bytes | None:
+        key = next(self._client.scan(prefix=self._prefix, keys_only=True, limit=1), None)
+        return None if key is None else key.removeprefix(self._prefix)
 
     def __repr__(self) -> str:
         return f"distkv.Map({self._client!r}, {self._prefix!r})"
 
-    def _pairs(self) -> Iterator[tuple[bytes, bytes]]:
-        for key, value in self._client.scan(prefix=self._prefix):
+    def _pairs(self, reverse: bool = False) -> Iterator[tuple[bytes, bytes]]:
+        for key, value in self._client.scan(prefix=self._prefix, reverse=reverse):
             yield key.removeprefix(self._prefix), value
+
+    def keys(self) -> KeysView[bytes]:
+        """Returns a view of the keys, in byte order. Each iteration is a scan."""
+        return _Keys(self)
 
     def values(self) -> ValuesView[bytes]:
         """The values in the order of their keys, as a view that is of the moment it is looked at."""
@@ -90,7 +97,7 @@ class Map(MutableMapping[bytes, bytes]):
 
     def setdefault(self, key: _Bytes, default: _Bytes = b"") -> bytes:
         """The value of a key, after it was set to `default` if there was none."""
-        name, made = self._key(key), _bytes("value", default)
+        name, made = self._key(key), to_bytes("default", default)
         while (value := self._client.get(name)) is None:
             try:
                 self._client.put(name, made, if_absent=True)
@@ -117,7 +124,7 @@ class Map(MutableMapping[bytes, bytes]):
     def popitem(self) -> tuple[bytes, bytes]:
         """Removes some key, the first; the key and its value."""
         while True:
-            first = next(iter(self), None)
+            first = self._first()
             if first is None:
                 raise KeyError("popitem(): the map is empty")
             value = self.pop(first, None)
@@ -126,9 +133,16 @@ class Map(MutableMapping[bytes, bytes]):
 
     def clear(self) -> None:
         """Removes all keys that there are."""
-        keys = self._client.scan(prefix=self._prefix, keys_only=True)
-        while some := list(islice(keys, 500)):
-            self._client.batch(("delete", key) for key in some)
+        self._client.delete_prefix(self._prefix, allow_all=True)
+
+
+class _Keys(KeysView[bytes]):
+    """The keys, in either direction."""
+
+    _mapping: Map
+
+    def __reversed__(self) -> Iterator[bytes]:
+        return reversed(self._mapping)
 
 
 class _Values(ValuesView[bytes]):
@@ -138,6 +152,9 @@ class _Values(ValuesView[bytes]):
 
     def __iter__(self) -> Iterator[bytes]:
         return (value for _, value in self._mapping._pairs())
+
+    def __reversed__(self) -> Iterator[bytes]:
+        return (value for _, value in self._mapping._pairs(reverse=True))
 
     def __contains__(self, value: object) -> bool:
         return any(value == other for other in self)
@@ -151,11 +168,5 @@ class _Items(ItemsView[bytes, bytes]):
     def __iter__(self) -> Iterator[tuple[bytes, bytes]]:
         return self._mapping._pairs()
 
-
-def _bytes(what: str, given: object) -> bytes:
-    if isinstance(given, str):
-        return given.encode()
-    try:
-        return bytes(memoryview(cast("Buffer", given)))
-    except TypeError:
-        raise TypeError(f"{what} must be bytes, bytearray, memoryview or str, not `{type(given).__name__}`") from None
+    def __reversed__(self) -> Iterator[tuple[bytes, bytes]]:
+        return self._mapping._pairs(reverse=True)

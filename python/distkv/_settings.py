@@ -3,25 +3,26 @@
 import textwrap
 from collections.abc import Sequence
 from inspect import Parameter, Signature
-from os import PathLike
 from typing import Any, TypedDict
+
+from ._types import Addresses, Duration, FilePath, Size
 
 # Shown in the signature of `Node`. All other keywords default to None.
 _DEFAULTS = {"listen": "127.0.0.1:0", "join": (), "bootstrap": False, "weight": 1.0, "start_timeout": 60.0}
 
 
 class _TlsSettings(TypedDict, total=False):
-    tls_dir: str | PathLike[str] | None
-    tls_ca: str | PathLike[str] | None
-    tls_cert: str | PathLike[str] | None
-    tls_key: str | PathLike[str] | None
+    tls_dir: FilePath | None
+    tls_ca: FilePath | None
+    tls_cert: FilePath | None
+    tls_key: FilePath | None
 
 
 class Settings(_TlsSettings, total=False):
     """The keywords of `distkv.Node` and `distkv.open`."""
 
     listen: str
-    join: Sequence[str]
+    join: Addresses
     partitions: int | None
     replication_factor: int | None
     vnodes: int | None
@@ -29,17 +30,17 @@ class Settings(_TlsSettings, total=False):
     bootstrap: bool
     zone: str | None
     weight: float
-    start_timeout: float
-    memory_limit: int | None
-    log_budget: int | None
-    disk_reserve: int | None
-    snapshot_rate: int | None
-    compaction_rate: int | None
-    scrub_rate: int | None
-    scrub_interval: float | None
+    start_timeout: Duration
+    memory_limit: Size | None
+    log_budget: Size | None
+    disk_reserve: Size | None
+    snapshot_rate: Size | None
+    compaction_rate: Size | None
+    scrub_rate: Size | None
+    scrub_interval: Duration | None
     rebuild: bool | None
-    heartbeat_interval: float | None
-    election_timeout: float | None
+    heartbeat_interval: Duration | None
+    election_timeout: Duration | None
     bootstrap_expect: int | None
     feature_level: int | None
     allow_plaintext: bool | None
@@ -61,5 +62,5 @@ def describe(node_class: Any, table: Sequence[tuple[str, str]]) -> None:
     data_dir = Parameter("data_dir", Parameter.POSITIONAL_OR_KEYWORD, default=None)
     node_class.__signature__ = Signature([data_dir, *keywords])
     lines = (textwrap.fill(f"{name}: {text}", 100, subsequent_indent="    ") for name, text in table)
-    note = "Sizes are integers, in bytes."
+    note = 'A size is an integer or text such as "64MiB". A duration is a number of seconds or a timedelta.'
     node_class.__doc__ = "\n".join([node_class.__doc__ or "", "", *lines, "", note])

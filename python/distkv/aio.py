@@ -20,14 +20,14 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping, Sequence
-from os import PathLike
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from typing import (
     TYPE_CHECKING,
     Any,
     Literal,
     Self,
     TypeAlias,
+    TypeVar,
     Unpack,
     cast,
     overload,
@@ -35,35 +35,42 @@ from typing import (
 
 import distkv
 
-from . import _native
+from . import _native, _update
 from ._aio_access import AccessMethods as _AccessMethods
+from ._aio_administration import AdministrationMethods as _AdministrationMethods
 from ._aio_backup import BackupMethods as _BackupMethods
 from ._aio_backup import restore, verify_backup
 from ._aio_coordination import CoordinationMethods as _CoordinationMethods
 from ._aio_coordination import Lease, Lock, Watch
+from ._aio_mapping import MappingMethods as _MappingMethods
 from ._aio_scan import Scan
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
 from ._entry import Entry
-from ._ring import Newcomer, Plan, Ring, Tuning
 from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
-from ._status import Member, Status
+from ._status import Status
+from ._types import Addresses, Duration, FilePath
 
 __all__ = ["Client", "Lease", "Lock", "Node", "Scan", "Transaction", "Watch", "connect", "open", "restore", "verify_backup"]
 
 if TYPE_CHECKING:
+    from _typeshed import SupportsKeysAndGetItem
     from typing_extensions import Buffer
 
-    from ._native import _Fence, _Lease, _Ttl
+    from ._native import _Fence, _Lease
 
     _Bytes: TypeAlias = Buffer | str
     _Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
     _Prefer: TypeAlias = Literal["leader", "nearest"]
     _Change: TypeAlias = tuple[Literal["put"], _Bytes, _Bytes] | tuple[Literal["delete"], _Bytes]
 
+_T = TypeVar("_T")
 
-class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionMethods):
+
+class Client(
+    _AccessMethods, _AdministrationMethods, _BackupMethods, _CoordinationMethods, _MappingMethods, _TransactionMethods
+):
     """A handle with the verbs, each to be awaited; `connect`, `open` and `Node.client` make them, and `Client`
     makes one of any `distkv.Client`, which both then use. See `distkv.Client` for what each verb does."""
 
@@ -79,10 +86,10 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         *,
         if_revision: int | None = None,
         if_absent: bool = False,
-        ttl: _Ttl | None = None,
+        ttl: Duration | None = None,
         lease: _Lease | None = None,
         fence: _Fence | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> int:
         """Sets the value of a key; its new revision."""
         if ttl is None and lease is None and fence is None:  # each keyword costs time to parse
@@ -97,34 +104,58 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
     async def get(
         self,
         key: _Bytes,
+        default: None = None,
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
         copy: Literal[True] = True,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> bytes | None: ...
     @overload
     async def get(
         self,
         key: _Bytes,
+        default: None = None,
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
         copy: Literal[False],
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> memoryview | None: ...
+    @overload
     async def get(
         self,
         key: _Bytes,
+        default: _T,
+        *,
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        copy: Literal[True] = True,
+        timeout: Duration | None = None,
+    ) -> bytes | _T: ...
+    @overload
+    async def get(
+        self,
+        key: _Bytes,
+        default: _T,
+        *,
+        consistency: _Consistency = "linearizable",
+        prefer: _Prefer = "leader",
+        copy: Literal[False],
+        timeout: Duration | None = None,
+    ) -> memoryview | _T: ...
+    async def get(
+        self,
+        key: _Bytes,
+        default: Any = None,
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
         copy: bool = True,
-        timeout: float | None = None,
-    ) -> bytes | memoryview | None:
-        """The value of a key; None if it is absent."""
-        got = self._client.get(key, consistency=consistency, prefer=prefer, copy=copy, timeout=timeout)
-        return cast(bytes | memoryview | None, await got)
+        timeout: Duration | None = None,
+    ) -> Any:
+        """The value of a key; `default` if it is absent."""
+        return await self._client.get(key, default, consistency=consistency, prefer=prefer, copy=copy, timeout=timeout)
 
     async def get_entry(
         self,
@@ -132,7 +163,7 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Entry | None:
         """The value of a key, its revision and how it was read; None if it is absent."""
         got = self._client.get_entry(key, consistency=consistency, prefer=prefer, timeout=timeout)
@@ -144,7 +175,7 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> dict[bytes, bytes | None]:
         """The values of many keys in one call, by key."""
         got = self._client.get_many(keys, consistency=consistency, prefer=prefer, timeout=timeout)
@@ -154,12 +185,12 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         self,
         mapping_or_pairs: Mapping[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]],
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> dict[bytes, int]:
         """Sets the values of many keys in one call; their new revisions, by key."""
         return cast(dict[bytes, int], await self._client.put_many(mapping_or_pairs, timeout=timeout))
 
-    async def batch(self, changes: Iterable[_Change], *, timeout: float | None = None) -> list[int | bool]:
+    async def batch(self, changes: Iterable[_Change], *, timeout: Duration | None = None) -> list[int | bool]:
         """Makes many changes in one call, atomically within each partition."""
         return cast(list[int | bool], await self._client.batch(changes, timeout=timeout))
 
@@ -169,21 +200,44 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         *,
         if_revision: int | None = None,
         fence: _Fence | None = None,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> bool:
         """Removes a key; whether it existed."""
         return cast(bool, await self._client.delete(key, if_revision=if_revision, fence=fence, timeout=timeout))
 
+    @overload
     async def update(
         self,
+        /,
         key: _Bytes,
         change: Callable[[bytes | None], _Bytes | None | Awaitable[_Bytes | None]],
         *,
-        timeout: float | None = None,
+        timeout: Duration | None = None,
+    ) -> int | None: ...
+    @overload
+    async def update(
+        self,
+        key: SupportsKeysAndGetItem[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]] = (),
+        /,
+        *,
+        timeout: Duration | None = None,
+        **keywords: _Bytes,
+    ) -> None: ...
+    async def update(
+        self,
+        /,
+        key: Any = _update.MISSING,
+        change: Any = _update.MISSING,
+        *,
+        timeout: Duration | None = None,
+        **keywords: _Bytes,
     ) -> int | None:
-        """Reads a value, has `change` make another one of it, and puts that in its place; all over again if
-        somebody else came in between. `change` may be a coroutine function. The new revision; None if `change`
-        returned None."""
+        """`update(key, change)` is an atomic read-modify-write, and `update(other)` writes a mapping or pairs; see
+        `distkv.Client.update`. `change` may be a coroutine function."""
+        if not _update.is_read_modify_write(key, change, keywords):
+            for batch in _update.batches(key, keywords):
+                await self._client.put_many(batch, timeout=timeout)
+            return None
         if not callable(change):
             raise TypeError(f"change must be callable, not `{type(change).__name__}`")
         update = self._client._update(key, timeout)
@@ -208,7 +262,7 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         keys_only: Literal[False] = False,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Scan[tuple[bytes, bytes]]: ...
     @overload
     def scan(
@@ -222,7 +276,7 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         keys_only: Literal[True],
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Scan[bytes]: ...
     def scan(
         self,
@@ -235,7 +289,7 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
         keys_only: bool = False,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
-        timeout: float | None = None,
+        timeout: Duration | None = None,
     ) -> Scan[Any]:
         """All keys of a range in their order, for `async for`."""
         scan = self._client.scan(
@@ -250,66 +304,6 @@ class Client(_AccessMethods, _BackupMethods, _CoordinationMethods, _TransactionM
             timeout=timeout,
         )
         return Scan(scan)
-
-    async def status(self) -> Status:
-        """What the node that answers knows of itself and its cluster."""
-        return cast(Status, await self._client.status())
-
-    async def members(self) -> list[Member]:
-        """The members of the cluster."""
-        return cast(list[Member], await self._client.members())
-
-    async def ring(self) -> Ring:
-        """Who holds and leads how much, and the moves under way."""
-        return cast(Ring, await self._client.ring())
-
-    async def plan(
-        self,
-        *,
-        with_nodes: Sequence[Newcomer] = (),
-        without_nodes: Sequence[str] = (),
-        timeout: float | None = None,
-    ) -> Plan:
-        """Which moves are to come, or would be."""
-        plan = self._client.plan(with_nodes=with_nodes, without_nodes=without_nodes, timeout=timeout)
-        return cast(Plan, await plan)
-
-    async def leave(self, node: str, *, timeout: float | None = None) -> None:
-        """Has a member leave."""
-        await self._client.leave(node, timeout=timeout)
-
-    async def remove(self, node: str, *, force: bool = False, timeout: float | None = None) -> None:
-        """Removes a member that will not come back."""
-        await self._client.remove(node, force=force, timeout=timeout)
-
-    async def transfer(self, partition: int, node: str, *, timeout: float | None = None) -> None:
-        """Has a partition led by another one of the nodes that hold it."""
-        await self._client.transfer(partition, node, timeout=timeout)
-
-    async def finalize_upgrade(self, *, timeout: float | None = None) -> None:
-        """Raises the feature level, after all nodes were upgraded."""
-        await self._client.finalize_upgrade(timeout=timeout)
-
-    async def tune(
-        self,
-        *,
-        moves_per_node: int | None = None,
-        move_rate: int | None = None,
-        paused: bool | None = None,
-        dead_node_timeout: float | None = None,
-        max_dead_fraction: float | None = None,
-        timeout: float | None = None,
-    ) -> Tuning:
-        """Changes how eagerly the cluster moves replicas and what it takes for dead; what it is then."""
-        tuning = self._client.tune(
-            moves_per_node=moves_per_node,
-            move_rate=move_rate,
-            paused=paused,
-            dead_node_timeout=dead_node_timeout,
-            max_dead_fraction=max_dead_fraction,
-            timeout=timeout,
-        )
-        return cast(Tuning, await tuning)
 
     async def close(self) -> None:
         """Closes the client; with it the node, for one that `open` made. Closing twice is no error."""
@@ -330,7 +324,7 @@ class Node:
     """A running member of a cluster, in this process; `async with`, or `await`, starts it. It takes what
     `distkv.Node` takes."""
 
-    def __init__(self, data_dir: str | PathLike[str] | None = None, **settings: Unpack[_Settings]) -> None:
+    def __init__(self, data_dir: FilePath | None = None, **settings: Unpack[_Settings]) -> None:
         self._awaited = _native.Awaited()
         self._start: Callable[[], asyncio.Future[distkv.Node]] = lambda: self._awaited.node(data_dir, **settings)
         self._node: distkv.Node | None = None
@@ -388,15 +382,17 @@ class Node:
         """What the node knows of itself and its cluster."""
         return await self._awaited.status(self._running())
 
-    async def leave(self, *, timeout: float | None = None) -> None:
+    async def leave(self, *, timeout: Duration | None = None) -> None:
         """Leaves the cluster; returns when that is done, and the node is to be closed. Who cancels it ends the wait, and
         not the leaving."""
-        if not await _ends(self._awaited.leave(self._running()), timeout):
+        seconds = _native.timeout_seconds(timeout)
+        if not await _ends(self._awaited.leave(self._running()), seconds):
             raise distkv.TimeoutError(f"timed out waiting; the node is still leaving; node=`{self.id}`")
 
-    async def wait_departed(self, *, timeout: float | None = None) -> bool:
+    async def wait_departed(self, *, timeout: Duration | None = None) -> bool:
         """Waits until the node is no longer a member of the cluster; whether that is so."""
-        return await _ends(self._awaited.departed(self._running()), timeout)
+        seconds = _native.timeout_seconds(timeout)
+        return await _ends(self._awaited.departed(self._running()), seconds)
 
     async def close(self) -> None:
         """Stops the node. Closing twice is no error."""
@@ -443,15 +439,15 @@ class _Opening:
             await self._client.close()
 
 
-def connect(endpoints: str, *, timeout: float = 5.0, **settings: Unpack[_ClientSettings]) -> _Opening:
+def connect(endpoints: Addresses, *, timeout: Duration = 5.0, **settings: Unpack[_ClientSettings]) -> _Opening:
     """Connects to a cluster through any of its members: `await` it, or use it with `async with`.
 
-    endpoints: `HOST:PORT` of members, separated by commas.
-    timeout: seconds that connecting may take, and each call that does not say so itself.
+    endpoints: `HOST:PORT` of members, as a list or separated by commas.
+    timeout: seconds or a timedelta, for connecting and for each call without its own.
     """
     return _Opening(lambda awaited: awaited.connect(endpoints, timeout, **settings))
 
 
-def open(path: str | PathLike[str], **settings: Unpack[_Settings]) -> _Opening:
+def open(path: FilePath, **settings: Unpack[_Settings]) -> _Opening:
     """Opens a store in a directory: a node of its own in this process, and a client over it."""
     return _Opening(lambda awaited: awaited.open(path, **settings))

@@ -4,6 +4,7 @@ use kvcore::api::{AccessChange, Permission};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 
+use crate::argument;
 use crate::client::{Client, object};
 use crate::convert;
 use crate::errors::{guard, raise};
@@ -27,8 +28,8 @@ impl Client {
     fn add_user<'py>(
         &self,
         py: Python<'py>,
-        user: String,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::user)] user: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.change_access(py, AccessChange::AddUser { user }, timeout))
     }
@@ -38,8 +39,8 @@ impl Client {
     fn remove_user<'py>(
         &self,
         py: Python<'py>,
-        user: String,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::user)] user: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.change_access(py, AccessChange::RemoveUser { user }, timeout))
     }
@@ -49,8 +50,8 @@ impl Client {
     fn add_role<'py>(
         &self,
         py: Python<'py>,
-        role: String,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::role)] role: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.change_access(py, AccessChange::AddRole { role }, timeout))
     }
@@ -60,8 +61,8 @@ impl Client {
     fn remove_role<'py>(
         &self,
         py: Python<'py>,
-        role: String,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::role)] role: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.change_access(py, AccessChange::RemoveRole { role }, timeout))
     }
@@ -71,9 +72,9 @@ impl Client {
     fn grant_role<'py>(
         &self,
         py: Python<'py>,
-        user: String,
-        role: String,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::user)] user: String,
+        #[pyo3(from_py_with = argument::role)] role: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.change_access(py, AccessChange::GrantRole { user, role }, timeout))
     }
@@ -83,9 +84,9 @@ impl Client {
     fn revoke_role<'py>(
         &self,
         py: Python<'py>,
-        user: String,
-        role: String,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::user)] user: String,
+        #[pyo3(from_py_with = argument::role)] role: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.change_access(py, AccessChange::RevokeRole { user, role }, timeout))
     }
@@ -95,10 +96,10 @@ impl Client {
     fn grant_prefix<'py>(
         &self,
         py: Python<'py>,
-        role: String,
+        #[pyo3(from_py_with = argument::role)] role: String,
         prefix: &Bound<'py, PyAny>,
-        permission: &str,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::permission)] permission: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let prefix = convert::bytes("prefix", prefix)?.to_vec();
@@ -112,9 +113,9 @@ impl Client {
     fn revoke_prefix<'py>(
         &self,
         py: Python<'py>,
-        role: String,
+        #[pyo3(from_py_with = argument::role)] role: String,
         prefix: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let prefix = convert::bytes("prefix", prefix)?.to_vec();
@@ -127,8 +128,8 @@ impl Client {
     fn create_token<'py>(
         &self,
         py: Python<'py>,
-        user: &str,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::user)] user: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = convert::options(py, timeout)?;
@@ -145,8 +146,8 @@ impl Client {
     fn revoke_token<'py>(
         &self,
         py: Python<'py>,
-        id: String,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::id)] id: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.change_access(py, AccessChange::RevokeToken { id }, timeout))
     }
@@ -156,7 +157,7 @@ impl Client {
     fn access_list<'py>(
         &self,
         py: Python<'py>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = convert::options(py, timeout)?;

@@ -3,6 +3,7 @@
 use kvcore::api::{self, PartitionId};
 use pyo3::prelude::*;
 
+use crate::argument;
 use crate::client::{Client, object};
 use crate::convert;
 use crate::errors::guard;
@@ -60,9 +61,9 @@ impl Client {
     fn plan<'py>(
         &self,
         py: Python<'py>,
-        with_nodes: Vec<Newcomer>,
-        without_nodes: Vec<String>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::with_nodes)] with_nodes: Vec<Newcomer>,
+        #[pyo3(from_py_with = argument::without_nodes)] without_nodes: Vec<String>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = convert::options(py, timeout)?;
@@ -80,8 +81,8 @@ impl Client {
     fn leave<'py>(
         &self,
         py: Python<'py>,
-        node: &str,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::node)] node: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (node, options) = (ring::node_id(py, node)?, convert::options(py, timeout)?);
@@ -96,9 +97,9 @@ impl Client {
     fn remove<'py>(
         &self,
         py: Python<'py>,
-        node: &str,
-        force: bool,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::node)] node: &str,
+        #[pyo3(from_py_with = argument::force)] force: bool,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (node, options) = (ring::node_id(py, node)?, convert::options(py, timeout)?);
@@ -112,9 +113,9 @@ impl Client {
     fn transfer<'py>(
         &self,
         py: Python<'py>,
-        partition: i64,
-        node: &str,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::partition)] partition: i64,
+        #[pyo3(from_py_with = argument::node)] node: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (node, options) = (ring::node_id(py, node)?, convert::options(py, timeout)?);
@@ -129,7 +130,7 @@ impl Client {
     fn finalize_upgrade<'py>(
         &self,
         py: Python<'py>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = convert::options(py, timeout)?;
@@ -138,7 +139,8 @@ impl Client {
     }
 
     /// Changes how eagerly the cluster moves replicas and what it takes for dead, as far as it is told;
-    /// what it is then. `Tuning` says what each means. `dead_node_timeout` is in seconds.
+    /// what it is then. `Tuning` says what each means. `move_rate` is an integer or a size such as "64MiB",
+    /// and `dead_node_timeout` is in seconds or a timedelta.
     ///
     ///     >>> db.tune(moves_per_node=2).moves_per_node
     ///     2
@@ -150,12 +152,12 @@ impl Client {
     fn tune<'py>(
         &self,
         py: Python<'py>,
-        moves_per_node: Option<i64>,
-        move_rate: Option<i64>,
-        paused: Option<bool>,
-        dead_node_timeout: Option<f64>,
-        max_dead_fraction: Option<f64>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::moves_per_node)] moves_per_node: Option<i64>,
+        #[pyo3(from_py_with = argument::move_rate)] move_rate: Option<i64>,
+        #[pyo3(from_py_with = argument::paused)] paused: Option<bool>,
+        #[pyo3(from_py_with = argument::dead_node_timeout)] dead_node_timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::max_dead_fraction)] max_dead_fraction: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = convert::options(py, timeout)?;

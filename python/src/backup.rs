@@ -8,7 +8,7 @@ use crate::errors::guard;
 use crate::opening::Awaited;
 use crate::settings::DataDir as PathArgument;
 use crate::wait::wait;
-use crate::{convert, logs};
+use crate::{argument, convert, logs};
 
 #[pymethods]
 impl Client {
@@ -16,7 +16,7 @@ impl Client {
     /// Writes pause briefly at the start. Leased keys, locks and elections are left out. The file gets its name only
     /// when it is complete and synced. For administrators only.
     ///
-    /// rate: the limit in uncompressed bytes per second; 0 for none. Default: 100 MiB.
+    /// rate: the limit in uncompressed bytes per second, such as "64MiB"; 0 for none. Default: 100 MiB.
     /// timeout: seconds for each request, not for the whole backup.
     ///
     ///     >>> revision = db.put("greeting", "hello")
@@ -26,9 +26,9 @@ impl Client {
     fn backup<'py>(
         &self,
         py: Python<'py>,
-        path: PathArgument,
-        rate: Option<i64>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::path)] path: PathArgument,
+        #[pyo3(from_py_with = argument::rate)] rate: Option<i64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let mut options = BackupOptions::default();
@@ -50,9 +50,9 @@ impl Client {
     fn restore<'py>(
         &self,
         py: Python<'py>,
-        path: PathArgument,
-        revision_floor: i64,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::path)] path: PathArgument,
+        #[pyo3(from_py_with = argument::revision_floor)] revision_floor: i64,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let mut options = restore_options(py, None, None, revision_floor)?;
@@ -79,11 +79,11 @@ impl Client {
 #[pyo3(signature = (path, data_dir, *, partitions=None, replication_factor=None, revision_floor=0))]
 pub fn restore(
     py: Python<'_>,
-    path: PathArgument,
-    data_dir: PathArgument,
-    partitions: Option<i64>,
-    replication_factor: Option<i64>,
-    revision_floor: i64,
+    #[pyo3(from_py_with = argument::path)] path: PathArgument,
+    #[pyo3(from_py_with = argument::data_dir)] data_dir: PathArgument,
+    #[pyo3(from_py_with = argument::partitions)] partitions: Option<i64>,
+    #[pyo3(from_py_with = argument::replication_factor)] replication_factor: Option<i64>,
+    #[pyo3(from_py_with = argument::revision_floor)] revision_floor: i64,
 ) -> PyResult<Py<PyAny>> {
     guard(py, || {
         let options = restore_options(py, partitions, replication_factor, revision_floor)?;
@@ -95,7 +95,10 @@ pub fn restore(
 /// Reads a backup file completely, checks it, and returns a `BackupInfo`. CorruptionError if it is truncated or
 /// corrupt, InvalidArgumentError if it cannot be opened or is not a backup.
 #[pyfunction]
-pub fn verify_backup(py: Python<'_>, path: PathArgument) -> PyResult<Py<PyAny>> {
+pub fn verify_backup(
+    py: Python<'_>,
+    #[pyo3(from_py_with = argument::path)] path: PathArgument,
+) -> PyResult<Py<PyAny>> {
     guard(py, || summary(py, wait(py, || api::verify_backup(path.0, None))?))
 }
 
@@ -105,11 +108,11 @@ impl Awaited {
     fn restore<'py>(
         &self,
         py: Python<'py>,
-        path: PathArgument,
-        data_dir: PathArgument,
-        partitions: Option<i64>,
-        replication_factor: Option<i64>,
-        revision_floor: i64,
+        #[pyo3(from_py_with = argument::path)] path: PathArgument,
+        #[pyo3(from_py_with = argument::data_dir)] data_dir: PathArgument,
+        #[pyo3(from_py_with = argument::partitions)] partitions: Option<i64>,
+        #[pyo3(from_py_with = argument::replication_factor)] replication_factor: Option<i64>,
+        #[pyo3(from_py_with = argument::revision_floor)] revision_floor: i64,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = restore_options(py, partitions, replication_factor, revision_floor)?;
@@ -125,7 +128,7 @@ impl Awaited {
     fn verify_backup<'py>(
         &self,
         py: Python<'py>,
-        path: PathArgument,
+        #[pyo3(from_py_with = argument::path)] path: PathArgument,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || self.0.begin(py, || api::verify_backup(path.0, None), summary))
     }

@@ -4,19 +4,17 @@
 //! queues the result and, unless a wakeup is pending, wakes the loop through a socket pair. The loop then resolves all
 //! queued futures in one batch.
 
-use std::io::{self, Read, Write};
-use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use kvcore::api::{Error, Op, Result};
+use kvcore::api::{Op, Result};
 use parking_lot::Mutex;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::PyAny;
 
-use crate::errors::{exception, guard, raise};
+use crate::errors::{guard, raise};
+use crate::wakeup::{Receiver, Sender};
 
 /// Settles one future.
 type Settle = Box<dyn FnOnce(Python<'_>) + Send>;
@@ -77,62 +75,29 @@ impl Bridges {
 /// The way to one event loop: held by the client that is used in it, and by each operation that is to end in it.
 struct Bridge {
     event_loop: Py<PyAny>,
-    queue: Arc<Queue>,
-}
-
-/// What has ended, on its way to the loop, which has the other end.
-struct Queue {
-    wake: UnixStream,
-    ended: Mutex<Ended>,
-}
-
-/// What has ended, and whether the loop was told.
-#[derive(Default)]
-struct Ended {
-    settle: Vec<Settle>,
-    told: bool,
-    /// Nothing comes any more.
-    over: bool,
+    /// `None` is the last item.
+    sender: Arc<Sender<Option<Settle>>>,
 }
 
 impl Bridge {
     fn to(event_loop: &Bound<'_, PyAny>) -> PyResult<Arc<Bridge>> {
         let py = event_loop.py();
-        let (wake, woken) = pair().map_err(|error| {
-            let error =
-                Error::internal("cannot create the event loop's wakeup sockets").because(error);
-            exception(py, &error)
-        })?;
-        let fd = woken.as_raw_fd();
-        let queue = Arc::new(Queue { wake, ended: Mutex::default() });
-        let drain = Drain { queue: queue.clone(), woken };
-        event_loop.call_method1(intern!(py, "add_reader"), (fd, Bound::new(py, drain)?))?;
-        Ok(Arc::new(Bridge { event_loop: event_loop.clone().unbind(), queue }))
+        let receiver = raise(py, Receiver::new())?;
+        let (fd, sender) = (receiver.descriptor(), receiver.sender());
+        event_loop
+            .call_method1(intern!(py, "add_reader"), (fd, Bound::new(py, Drain(receiver))?))?;
+        Ok(Arc::new(Bridge { event_loop: event_loop.clone().unbind(), sender }))
     }
 
     fn push(&self, settle: Settle) {
-        self.queue.change(|ended| ended.settle.push(settle));
+        self.sender.send(Some(settle));
     }
 }
 
 impl Drop for Bridge {
     fn drop(&mut self) {
         // It may be the loop's own thread or any other: nobody is to wait for the GIL here.
-        self.queue.change(|ended| ended.over = true);
-    }
-}
-
-impl Queue {
-    /// Changes what the loop is to find, and tells it unless somebody has.
-    fn change(&self, change: impl FnOnce(&mut Ended)) {
-        let mut ended = self.ended.lock();
-        change(&mut ended);
-        if std::mem::replace(&mut ended.told, true) {
-            return;
-        }
-        drop(ended);
-        // A loop that is closed cannot be woken, and nobody awaits anything in it.
-        drop((&self.wake).write(&[0]));
+        self.sender.send(None);
     }
 }
 
@@ -142,33 +107,21 @@ fn running_loop(py: Python<'_>) -> PyResult<Bound<'_, PyAny>> {
     RUNNING.import(py, "asyncio", "get_running_loop")?.call0()
 }
 
-fn pair() -> io::Result<(UnixStream, UnixStream)> {
-    let (wake, woken) = UnixStream::pair()?;
-    wake.set_nonblocking(true)?;
-    woken.set_nonblocking(true)?;
-    Ok((wake, woken))
-}
-
 /// What the loop calls when it was woken.
 #[pyclass(frozen, module = "distkv._native")]
-struct Drain {
-    queue: Arc<Queue>,
-    woken: UnixStream,
-}
+struct Drain(Receiver<Option<Settle>>);
 
 #[pymethods]
 impl Drain {
     fn __call__(&self, py: Python<'_>) -> PyResult<()> {
-        // One byte a time that it was told. Without any it was woken for nothing.
-        drop((&self.woken).read(&mut [0; 64]));
-        let all = std::mem::take(&mut *self.queue.ended.lock());
-        for settle in all.settle {
-            settle(py);
-        }
-        if all.over {
-            // The socket is closed with this, which is the loop's alone.
-            let event_loop = running_loop(py)?;
-            event_loop.call_method1(intern!(py, "remove_reader"), (self.woken.as_raw_fd(),))?;
+        for item in self.0.take() {
+            if let Some(settle) = item {
+                settle(py);
+            } else {
+                // The socket is closed with this, which is the loop's alone.
+                let fd = self.0.descriptor();
+                running_loop(py)?.call_method1(intern!(py, "remove_reader"), (fd,))?;
+            }
         }
         Ok(())
     }

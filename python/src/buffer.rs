@@ -26,11 +26,37 @@ pub fn of_bytes(given: &Bound<'_, PyBytes>) -> Bytes {
     }
 }
 
-/// What is in a buffer of bytes: the memory itself if it is a large part of a `bytes` object, else a copy.
+/// The bytes of a buffer with any item type and shape, in C order. None if the object has no buffer, or one that
+/// holds references to Python objects.
 ///
 /// # Errors
 /// `BufferError` if it cannot be copied.
-pub fn of_buffer(given: &Bound<'_, PyAny>, buffer: &PyBuffer<u8>) -> PyResult<Bytes> {
+pub fn contents(given: &Bound<'_, PyAny>) -> PyResult<Option<Bytes>> {
+    if let Ok(buffer) = PyBuffer::<u8>::get(given) {
+        return of_buffer(given, &buffer).map(Some);
+    }
+    let source = match PyMemoryView::from(given) {
+        Ok(view) if has_objects(&view.getattr("format")?.extract::<String>()?) => return Ok(None),
+        Ok(view) => view.into_any(),
+        Err(_) if is_plain_array(given) => given.clone(),
+        Err(_) => return Ok(None),
+    };
+    Ok(Some(of_bytes(source.call_method0("tobytes")?.cast::<PyBytes>()?)))
+}
+
+/// Whether a buffer format has the type code for objects. Field names are between colons.
+fn has_objects(format: &str) -> bool {
+    format.split(':').step_by(2).any(|codes| codes.contains('O'))
+}
+
+/// Recognizes numpy arrays whose type has no buffer format, such as `datetime64`.
+fn is_plain_array(given: &Bound<'_, PyAny>) -> bool {
+    let has_objects = || given.getattr("dtype")?.getattr("hasobject")?.is_truthy();
+    matches!(has_objects(), Ok(false)) && matches!(given.hasattr("tobytes"), Ok(true))
+}
+
+/// What is in a buffer of bytes: the memory itself if it is a large part of a `bytes` object, else a copy.
+fn of_buffer(given: &Bound<'_, PyAny>, buffer: &PyBuffer<u8>) -> PyResult<Bytes> {
     let length = buffer.len_bytes();
     if length >= LARGE
         && buffer.is_c_contiguous()

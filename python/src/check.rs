@@ -1,10 +1,10 @@
 //! `distkv.Check`: a condition of `Client.commit`.
 
 use kvcore::api;
-use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
+use crate::argument;
 use crate::convert;
 use crate::errors::guard;
 
@@ -19,7 +19,11 @@ pub struct Check(api::Check);
 impl Check {
     /// The key has this revision; 0 means that it is absent.
     #[staticmethod]
-    fn revision(py: Python<'_>, key: &Bound<'_, PyAny>, revision: i64) -> PyResult<Check> {
+    fn revision(
+        py: Python<'_>,
+        key: &Bound<'_, PyAny>,
+        #[pyo3(from_py_with = argument::revision)] revision: i64,
+    ) -> PyResult<Check> {
         guard(py, || {
             let revision = convert::number(py, "revision", revision)?;
             Ok(Check(api::Check::revision(convert::bytes("key", key)?, revision)))
@@ -74,12 +78,8 @@ impl Check {
 /// # Errors
 /// `TypeError` if it is not iterable or has an item that is not a `Check`.
 pub fn checks(given: &Bound<'_, PyAny>) -> PyResult<Vec<api::Check>> {
-    let check = |item: Bound<'_, PyAny>| match item.cast::<Check>() {
+    argument::items("checks", given, |item| match item.cast::<Check>() {
         Ok(check) => Ok(check.get().0.clone()),
-        Err(_) => {
-            let type_name = item.get_type().name()?;
-            Err(PyTypeError::new_err(format!("a check must be a distkv.Check, not `{type_name}`")))
-        }
-    };
-    given.try_iter()?.map(|item| check(item?)).collect()
+        Err(_) => convert::wrong_type("a check must be a distkv.Check", item),
+    })
 }

@@ -7,6 +7,7 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyBool, PyBytes};
 
+use crate::argument;
 use crate::bridge::Bridges;
 use crate::buffer;
 use crate::connection::Connection;
@@ -14,7 +15,6 @@ use crate::convert;
 use crate::errors::{guard, raise};
 use crate::expiry;
 use crate::handle::{Handle, get};
-use crate::many;
 use crate::scan::Scan;
 use crate::update::{self, Update};
 use crate::wait::wait;
@@ -22,16 +22,17 @@ use crate::wait::wait;
 /// A key-value client; `connect`, `open` and `Node.client` make them. Any thread may use it, any
 /// number at once.
 ///
-/// Keys have 1 byte to 16 KiB, values up to 8 MiB; both are bytes, bytearray, memoryview, or str, which
-/// is taken as UTF-8. `timeout` is in seconds; None: what the client was made with, 5 s by default.
+/// Keys have 1 byte to 16 KiB, values up to 8 MiB; both are bytes, any other buffer, or str, which is taken
+/// as UTF-8. `timeout` is in seconds or a timedelta; None: what the client was made with, 5 s by default.
 ///
-/// It is a mapping, too; `distkv.Map` is all of one.
+/// It is a `MutableMapping` of the whole store, and `distkv.Map` is one of a prefix. Unlike a dict, a client is
+/// always true, is hashable, and equals no other client.
 ///
 ///     >>> db["fruit"] = "apple"
 ///     >>> db["fruit"], "fruit" in db, list(db)
 ///     (b'apple', True, [b'fruit'])
 ///     >>> del db["fruit"]
-#[pyclass(frozen, module = "distkv", weakref)]
+#[pyclass(frozen, mapping, module = "distkv", weakref)]
 pub struct Client {
     handle: Arc<Handle<Connection>>,
     /// Where results go that are not waited for: to the event loop that runs.
@@ -82,6 +83,7 @@ impl Client {
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
+        default: Option<Py<PyAny>>,
         options: CallOptions,
         show: impl FnOnce(Python<'_>, api::Entry) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> PyResult<Bound<'py, PyAny>> {
@@ -91,7 +93,7 @@ impl Client {
             move |client| client.get(key, options),
             move |py, entry| match entry {
                 Some(entry) => show(py, entry),
-                None => Ok(py.None()),
+                None => Ok(default.unwrap_or_else(|| py.None())),
             },
         )
     }
@@ -121,12 +123,12 @@ impl Client {
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
         value: &Bound<'py, PyAny>,
-        if_revision: Option<i64>,
-        if_absent: bool,
+        #[pyo3(from_py_with = argument::if_revision)] if_revision: Option<i64>,
+        #[pyo3(from_py_with = argument::if_absent)] if_absent: bool,
         ttl: Option<&Bound<'py, PyAny>>,
         lease: Option<&Bound<'py, PyAny>>,
         fence: Option<&Bound<'py, PyAny>>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (key, value) = (convert::bytes("key", key)?, convert::bytes("value", value)?);
@@ -140,7 +142,7 @@ impl Client {
         })
     }
 
-    /// The value of a key; None if it is absent.
+    /// The value of a key; `default` if it is absent.
     ///
     /// consistency: how fresh it is. `"linearizable"`: every write that was acknowledged before is seen.
     ///     `"lease"`: the same as long as the nodes' clocks run alike, since the leader trusts its lease
@@ -153,26 +155,28 @@ impl Client {
     ///
     ///     >>> db.put("greeting", "hello")
     ///     1
-    ///     >>> db.get("greeting"), db.get("farewell")
-    ///     (b'hello', None)
+    ///     >>> db.get("greeting"), db.get("farewell"), db.get("farewell", b"bye")
+    ///     (b'hello', None, b'bye')
     ///     >>> with db.get("greeting", copy=False) as view:
     ///     ...     bytes(view[:4])
     ///     b'hell'
     #[pyo3(signature = (
-        key, *, consistency="linearizable", prefer="leader", copy=true, timeout=None
+        key, default=None, *, consistency="linearizable", prefer="leader", copy=true, timeout=None
     ))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     pub fn get<'py>(
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
-        consistency: &str,
-        prefer: &str,
-        copy: bool,
-        timeout: Option<f64>,
+        default: Option<Py<PyAny>>,
+        #[pyo3(from_py_with = argument::consistency)] consistency: &str,
+        #[pyo3(from_py_with = argument::prefer)] prefer: &str,
+        #[pyo3(from_py_with = argument::copy)] copy: bool,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = convert::reading(py, timeout, consistency, prefer)?;
-            self.read(py, key, options, move |py, entry| match copy {
+            self.read(py, key, default, options, move |py, entry| match copy {
                 true => object(py, PyBytes::new(py, &entry.value)),
                 false => object(py, buffer::view(py, entry.value)?),
             })
@@ -189,123 +193,17 @@ impl Client {
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
-        consistency: &str,
-        prefer: &str,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::consistency)] consistency: &str,
+        #[pyo3(from_py_with = argument::prefer)] prefer: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = convert::reading(py, timeout, consistency, prefer)?;
-            self.read(py, key, options, |py, entry| object(py, convert::entry(py, &entry)?))
+            self.read(py, key, None, options, |py, entry| object(py, convert::entry(py, &entry)?))
         })
     }
 
-    /// The values of many keys, of any iterable, in one call: a dict from each key, as bytes, in the order
-    /// asked, to its value, or None if it is absent. Those of one partition are of one moment, as far as they take
-    /// no more than 4 MiB. 10,000 keys
-    /// and 256 MiB of values at most. `consistency` and `prefer` are as for `get`.
-    ///
-    ///     >>> db["a"] = "1"
-    ///     >>> db.get_many(["a", "b"])
-    ///     {b'a': b'1', b'b': None}
-    ///
-    /// If some keys fail, the first failure in their order is raised. Its `answers` is that dict, with an
-    /// exception in place of each value that could not be had.
-    #[pyo3(signature = (keys, *, consistency="linearizable", prefer="leader", timeout=None))]
-    fn get_many<'py>(
-        &self,
-        py: Python<'py>,
-        keys: &Bound<'py, PyAny>,
-        consistency: &str,
-        prefer: &str,
-        timeout: Option<f64>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        guard(py, || {
-            let keys = many::keys(keys)?;
-            let options = convert::reading(py, timeout, consistency, prefer)?;
-            let asked = keys.clone();
-            self.call(
-                py,
-                move |client| client.get_many(asked, options),
-                move |py, answers| {
-                    let answers = many::by_key(py, &keys, answers, |entry| match entry {
-                        Some(entry) => Ok(PyBytes::new(py, &entry.value).into_any()),
-                        None => Ok(py.None().into_bound(py)),
-                    });
-                    object(py, answers?)
-                },
-            )
-        })
-    }
-
-    /// Sets the values of many keys, of a mapping or an iterable of pairs, in one call: a dict from each key,
-    /// as bytes, to its new revision. It is atomic within each partition only, as `batch`, and has the same
-    /// limits.
-    ///
-    ///     >>> list(db.put_many({"a": "1", "b": "2"}))
-    ///     [b'a', b'b']
-    ///     >>> list(db.put_many((f"user/{n}", name) for n, name in enumerate(["Ada", "Grace"])))
-    ///     [b'user/0', b'user/1']
-    ///
-    /// If some keys fail, the first failure in their order is raised. Its `answers` is that dict, with an
-    /// exception in place of each revision that there is none of.
-    #[pyo3(signature = (mapping_or_pairs, *, timeout=None))]
-    fn put_many<'py>(
-        &self,
-        py: Python<'py>,
-        mapping_or_pairs: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        guard(py, || {
-            let pairs = many::pairs(mapping_or_pairs)?;
-            let options = convert::options(py, timeout)?;
-            let keys: Vec<_> = pairs.iter().map(|(key, _)| key.clone()).collect();
-            self.call(
-                py,
-                move |client| client.put_many(pairs, options),
-                move |py, answers| {
-                    let show = |revision: u64| Ok(revision.into_pyobject(py)?.into_any());
-                    object(py, many::by_key(py, &keys, answers, show)?)
-                },
-            )
-        })
-    }
-
-    /// Makes many changes in one call, each `("put", key, value)` or `("delete", key)`: a list with the new
-    /// revision for each put, and for each delete whether the key existed. 10,000
-    /// changes and 16 MiB at most. For conditions, or atomicity across partitions, use `commit`.
-    ///
-    /// It is atomic within each partition only. Which keys share a partition is up to distkv: the changes to
-    /// them are made in their order and as one step, all or none, and nobody sees a part. Changes to other
-    /// partitions are steps of their own, seen one by one; some may be made and others not.
-    ///
-    ///     >>> revision, existed = db.batch([("put", "a", "1"), ("delete", "b")])
-    ///     >>> revision > 0, existed
-    ///     (True, False)
-    ///
-    /// If some changes fail, the first failure in their order is raised. Its `answers` is that list, with
-    /// an exception in place of what each change that failed would have come to.
-    #[pyo3(signature = (changes, *, timeout=None))]
-    fn batch<'py>(
-        &self,
-        py: Python<'py>,
-        changes: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        guard(py, || {
-            let changes = many::changes(changes)?;
-            let options = convert::options(py, timeout)?;
-            self.call(
-                py,
-                move |client| client.batch(changes, options),
-                |py, answers| {
-                    let answers = many::in_order(py, answers, |changed| many::changed(py, changed));
-                    object(py, answers?)
-                },
-            )
-        })
-    }
-
-    /// All keys that begin with `prefix`, or that lie from `start` on and before `end`, in the order of their
+    /// All keys that begin with `prefix` and lie from `start` on and before `end`, in the order of their
     /// bytes, as an iterator of `(key, value)`. Nothing is asked before the first is taken; then it reads on
     /// page by page. `Scan` says what it sees of writes meanwhile.
     ///
@@ -333,12 +231,12 @@ impl Client {
         prefix: Option<&Bound<'_, PyAny>>,
         start: Option<&Bound<'_, PyAny>>,
         end: Option<&Bound<'_, PyAny>>,
-        reverse: bool,
-        limit: Option<i64>,
-        keys_only: bool,
-        consistency: &str,
-        prefer: &str,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::reverse)] reverse: bool,
+        #[pyo3(from_py_with = argument::limit)] limit: Option<i64>,
+        #[pyo3(from_py_with = argument::keys_only)] keys_only: bool,
+        #[pyo3(from_py_with = argument::consistency)] consistency: &str,
+        #[pyo3(from_py_with = argument::prefer)] prefer: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Scan> {
         guard(py, || {
             let reading = convert::reading(py, timeout, consistency, prefer)?;
@@ -360,27 +258,14 @@ impl Client {
         })
     }
 
-    /// Reads a value, has `change` make another one of it, and puts that in its place; if somebody else has
-    /// changed the key meanwhile, all over again with what it has then. The new revision; None if `change`
-    /// returned None, to leave the key as it is.
-    ///
-    /// change: called with the value, None if the key is absent, on the thread that called `update`; once
-    ///     or, if others change the key, several times, of which only the last counts. It may use the
-    ///     store. What it raises comes out of `update`, and nothing is changed.
-    /// timeout: seconds for all of it, the calls of `change` included. ConflictError if others came in
-    ///     between for so long, or 1000 times.
-    ///
-    ///     >>> for _ in range(3):
-    ///     ...     revision = db.update("counter", lambda value: str(int(value or 0) + 1))
-    ///     >>> db.get("counter")
-    ///     b'3'
+    /// The read-modify-write form of `update`, which `distkv._client_mapping` defines.
     #[pyo3(signature = (key, change, *, timeout=None))]
-    fn update(
+    fn _update_key(
         &self,
         py: Python<'_>,
         key: &Bound<'_, PyAny>,
         change: &Bound<'_, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Option<api::Revision>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
@@ -399,9 +284,9 @@ impl Client {
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
-        if_revision: Option<i64>,
+        #[pyo3(from_py_with = argument::if_revision)] if_revision: Option<i64>,
         fence: Option<&Bound<'py, PyAny>>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
@@ -442,7 +327,7 @@ impl Client {
         &self,
         py: Python<'_>,
         key: &Bound<'_, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Update> {
         guard(py, || {
             let key = convert::bytes("key", key)?;

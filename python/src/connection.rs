@@ -38,6 +38,7 @@ impl Connection {
 
 impl Resource for Connection {
     const NAME: &'static str = "client";
+    const STOPS_NODE: bool = true;
 
     fn close(&self) -> Result<()> {
         self.client.close();

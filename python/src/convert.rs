@@ -3,20 +3,21 @@
 use std::time::Duration;
 
 use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Error, Kind, Prefer};
-use pyo3::buffer::PyBuffer;
+use kvcore::api::{Setting, SettingScope, SettingType, SettingValue};
 use pyo3::exceptions::PyTypeError;
+use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyString, PyType};
+use pyo3::types::{PyBytes, PyDelta, PyString, PyType};
 use serde::Serialize;
 
 use crate::buffer;
-use crate::errors::exception;
+use crate::errors::{exception, guard};
 
 /// The longest timeout, in seconds: some thirty years, so that adding it to the time cannot overflow.
 const LONGEST: f64 = 1e9;
 
-/// A key or value: `bytes`, `str` as UTF-8, or anything that has a buffer of bytes.
+/// A key or value: `bytes`, `str` as UTF-8, or the bytes of any buffer.
 ///
 /// # Errors
 /// `TypeError` naming the argument and what was given; `UnicodeEncodeError` for a `str` with lone
@@ -28,13 +29,24 @@ pub fn bytes(what: &str, given: &Bound<'_, PyAny>) -> PyResult<Bytes> {
     if let Ok(text) = given.cast::<PyString>() {
         return Ok(Bytes::from(text.to_cow()?.into_owned()));
     }
-    if let Ok(buffer) = PyBuffer::<u8>::get(given) {
-        return buffer::of_buffer(given, &buffer);
+    match buffer::contents(given)? {
+        Some(contents) => Ok(contents),
+        None => wrong_type(&format!("{what} must be bytes, str or a buffer of plain data"), given),
     }
-    let type_name = given.get_type().name()?;
-    Err(PyTypeError::new_err(format!(
-        "{what} must be bytes, bytearray, memoryview or str, not `{type_name}`"
-    )))
+}
+
+/// Converts a key or value to `bytes`, for the Python modules. `name` is the argument's.
+#[pyfunction]
+pub fn to_bytes<'py>(name: &str, given: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyBytes>> {
+    match given.cast_exact::<PyBytes>() {
+        Ok(bytes) => Ok(bytes.clone()),
+        Err(_) => guard(given.py(), || Ok(PyBytes::new(given.py(), &bytes(name, given)?))),
+    }
+}
+
+/// A `TypeError` that says what was expected and which type was given.
+pub fn wrong_type<T>(expected: &str, given: &Bound<'_, PyAny>) -> PyResult<T> {
+    Err(PyTypeError::new_err(format!("{expected}, not `{}`", given.get_type().name()?)))
 }
 
 /// An argument that must be a `str`.
@@ -45,8 +57,73 @@ pub fn text(what: &str, given: &Bound<'_, PyAny>) -> PyResult<String> {
     if let Ok(text) = given.cast::<PyString>() {
         return Ok(text.to_cow()?.into_owned());
     }
-    let type_name = given.get_type().name()?;
-    Err(PyTypeError::new_err(format!("{what} must be str, not `{type_name}`")))
+    wrong_type(&format!("{what} must be str"), given)
+}
+
+/// The seconds of a number or a `timedelta`. The range is not checked.
+///
+/// # Errors
+/// `TypeError` for another type.
+pub fn duration(given: &Bound<'_, PyAny>) -> PyResult<f64> {
+    let py = given.py();
+    match given.extract::<f64>() {
+        Err(error) if error.is_instance_of::<PyTypeError>(py) => guard(py, || {
+            if !given.is_instance_of::<PyDelta>() {
+                return wrong_type("must be a number of seconds or a timedelta", given);
+            }
+            given.call_method0(intern!(py, "total_seconds"))?.extract()
+        }),
+        seconds => seconds,
+    }
+}
+
+/// A number of bytes, given as an integer or as text such as `64MiB`.
+///
+/// # Errors
+/// `TypeError` for another type; `InvalidArgument` naming the argument for text that is not a size.
+pub fn size(name: &str, given: &Bound<'_, PyAny>) -> PyResult<i64> {
+    let py = given.py();
+    let Ok(text) = given.cast::<PyString>() else {
+        return match given.extract::<i64>() {
+            Err(error) if error.is_instance_of::<PyTypeError>(py) => {
+                wrong_type("must be an integer or a size such as \"64MiB\"", given)
+            }
+            size => size,
+        };
+    };
+    let text = text.to_cow()?;
+    // The core parses sizes only as settings, and all of that type have the same syntax.
+    let parsed = Setting::all(SettingScope::Node)
+        .find(|setting| setting.value_type() == SettingType::Bytes)
+        .and_then(|setting| setting.check(&*text).ok());
+    if let Some(SettingValue::Integer(size)) = parsed
+        && let Ok(size) = i64::try_from(size)
+    {
+        return Ok(size);
+    }
+    let error = Error::new(Kind::InvalidArgument, "invalid size")
+        .with("argument", name)
+        .with("value", &*text)
+        .with("expected", SettingType::Bytes.expected());
+    Err(exception(py, &error))
+}
+
+/// The items of an iterable of `str`, or one `str` as the only item.
+///
+/// # Errors
+/// `TypeError` for another type.
+pub fn addresses(given: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
+    guard(given.py(), || {
+        if given.is_instance_of::<PyString>() {
+            return Ok(vec![text("an address", given)?]);
+        }
+        match given.try_iter() {
+            Ok(items) if !given.is_instance_of::<PyBytes>() => {
+                items.map(|item| text("an address", &item?)).collect()
+            }
+            _ => wrong_type("must be a str or a list of str", given),
+        }
+    })
 }
 
 /// A span of time given in seconds.

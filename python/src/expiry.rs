@@ -7,10 +7,11 @@ use pyo3::exceptions::PyTypeError;
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBool, PyBytes, PyDelta, PyDict, PyInt, PyType};
+use pyo3::types::{PyBool, PyBytes, PyDict, PyInt, PyType};
 
+use crate::argument;
 use crate::client::{Client, number, object};
-use crate::convert;
+use crate::convert::{self, wrong_type};
 use crate::errors::{guard, raise};
 use crate::lease::Lease;
 use crate::lock::Lock;
@@ -24,11 +25,7 @@ pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
 /// `TypeError` for another type; `InvalidArgument` if it is not positive or too long.
 pub fn ttl(given: &Bound<'_, PyAny>) -> PyResult<Duration> {
     let py = given.py();
-    let seconds = match given.is_instance_of::<PyDelta>() {
-        true => given.call_method0(intern!(py, "total_seconds"))?.extract::<f64>(),
-        false => given.extract::<f64>(),
-    };
-    match seconds {
+    match convert::duration(given) {
         Ok(seconds) if !given.is_instance_of::<PyBool>() => {
             raise(py, api::ttl_from_seconds(seconds))
         }
@@ -90,7 +87,8 @@ pub fn fence(given: &Bound<'_, PyAny>) -> PyResult<Fence> {
     if !given.is_instance(fence_class(py)?)? {
         return wrong_type("fence must be a distkv.Lock or a distkv.Fence", given);
     }
-    let (key, token): (Bound<'_, PyAny>, i64) = given.extract()?;
+    let (key, token): (Bound<'_, PyAny>, i64) =
+        given.extract().map_err(|error| argument::named(py, "fence", error))?;
     Ok(Fence { key: convert::bytes("key", &key)?, token: convert::number(py, "token", token)? })
 }
 
@@ -109,10 +107,6 @@ fn unwrapped<'py>(given: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
     Ok(given.getattr_opt(intern!(given.py(), "_native"))?.unwrap_or_else(|| given.clone()))
 }
 
-fn wrong_type<T>(expected: &str, given: &Bound<'_, PyAny>) -> PyResult<T> {
-    Err(PyTypeError::new_err(format!("{expected}, not `{}`", given.get_type().name()?)))
-}
-
 #[pymethods]
 impl Client {
     /// Returns when a key expires, as a `Ttl`, or None if the key is absent.
@@ -125,7 +119,7 @@ impl Client {
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
         guard(py, || {
@@ -155,8 +149,8 @@ impl Client {
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
         ttl: Option<&Bound<'py, PyAny>>,
-        if_revision: Option<i64>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::if_revision)] if_revision: Option<i64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (key, ttl) = (convert::bytes("key", key)?, ttl.map(self::ttl).transpose()?);

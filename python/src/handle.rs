@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use pyo3::prelude::*;
 
 use crate::errors::{exception, guard, raise};
+use crate::gevent;
 use crate::logs::{self, Source};
 
 /// What a handle holds while it is open.
@@ -16,6 +17,9 @@ pub trait Resource: Clone + Send + Sync + 'static {
 
     /// Whether log records are forwarded for as long as it is open.
     const LOGS: bool = true;
+
+    /// Whether closing or dropping it may stop a node, which takes long enough to hold up other greenlets.
+    const STOPS_NODE: bool = false;
 
     /// Closes it; may block.
     fn close(&self) -> Result<()>;
@@ -108,12 +112,24 @@ impl<R: Resource> Handle<R> {
                 None => return Ok(()),
             },
         };
-        let closed = py.detach(move || resource.close());
+        let closed = Self::blocking(py, move || resource.close());
+        if self.inherited() {
+            // Another greenlet has forked meanwhile, and this is the child.
+            return closed.map(drop);
+        }
         let closing = self.closing.lock().take();
-        py.detach(move || drop(closing));
+        let dropped = Self::blocking(py, move || drop(closing));
         let was_source = self.source.lock().take().is_some();
-        raise(py, closed)?;
+        raise(py, closed?)?;
+        dropped?;
         if was_source { logs::flush(py) } else { Ok(()) }
+    }
+
+    fn blocking<T: Send + 'static>(
+        py: Python<'_>,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> PyResult<T> {
+        if R::STOPS_NODE { gevent::run_blocking(py, work) } else { Ok(py.detach(work)) }
     }
 
     /// Takes the resource out, if it is this process's.

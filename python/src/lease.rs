@@ -7,6 +7,7 @@ use kvcore::api::{self, Op, Result};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
+use crate::argument;
 use crate::client::{Client, object};
 use crate::convert;
 use crate::errors::{guard, raise};
@@ -55,7 +56,11 @@ impl Lease {
 
     /// Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`.
     #[pyo3(signature = (timeout=None))]
-    fn wait_lost(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
+    fn wait_lost(
+        &self,
+        py: Python<'_>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<bool> {
         guard(py, || {
             let timeout = convert::options(py, timeout)?.timeout;
             let lease = get(py, &self.handle)?;
@@ -135,7 +140,7 @@ impl Client {
         &self,
         py: Python<'py>,
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (options, client) = (convert::options(py, timeout)?, self.share());
@@ -157,7 +162,7 @@ impl Client {
         &self,
         py: Python<'py>,
         lease: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (id, options) = (expiry::lease(lease)?, convert::options(py, timeout)?);

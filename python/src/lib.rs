@@ -3,7 +3,7 @@
 //! `distkv.Node`, `distkv.Client` and `distkv.Scan` wrap the handles of `kvcore::api`. Invariants:
 //!
 //! - A blocking call releases the GIL and checks for signals every 50 ms, so other threads run and
-//!   Ctrl-C works (`wait`).
+//!   Ctrl-C works (`wait`). Under gevent it switches to the hub instead (`gevent`).
 //! - Any thread, the garbage collector or interpreter shutdown may close a handle at any time. Later
 //!   calls raise `ClosedError`. The GIL is never held while closing (`handle`).
 //! - Each error kind is raised as its class in `distkv._errors`. A panic becomes `InternalError`,
@@ -17,7 +17,9 @@
 
 mod access;
 mod administration;
+mod argument;
 mod backup;
+mod batch;
 mod bridge;
 mod buffer;
 mod check;
@@ -26,6 +28,7 @@ mod connection;
 mod convert;
 mod errors;
 mod expiry;
+mod gevent;
 mod handle;
 mod lease;
 mod lock;
@@ -43,6 +46,7 @@ mod thread_exit;
 mod transaction;
 mod update;
 mod wait;
+mod wakeup;
 mod watch;
 
 use kvcore::api::{self, Bytes, CallOptions, SettingScope};
@@ -66,6 +70,9 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<lease::Lease>()?;
     module.add_class::<lock::Lock>()?;
     module.add_class::<opening::Awaited>()?;
+    module.add_class::<gevent::Wakeups>()?;
+    module.add_function(wrap_pyfunction!(argument::timeout_seconds, module)?)?;
+    module.add_function(wrap_pyfunction!(convert::to_bytes, module)?)?;
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;
     module.add_function(wrap_pyfunction!(backup::restore, module)?)?;

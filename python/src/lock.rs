@@ -7,6 +7,7 @@ use kvcore::api::{self, Fence, Result};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 
+use crate::argument;
 use crate::client::{Client, number, object};
 use crate::convert;
 use crate::errors::{guard, raise};
@@ -69,7 +70,11 @@ impl Lock {
 
     /// Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`.
     #[pyo3(signature = (timeout=None))]
-    fn wait_lost(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
+    fn wait_lost(
+        &self,
+        py: Python<'_>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<bool> {
         guard(py, || {
             let timeout = convert::options(py, timeout)?.timeout;
             let lock = get(py, &self.handle)?;
@@ -131,7 +136,7 @@ impl Client {
         py: Python<'py>,
         name: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (name, client) = (convert::bytes("name", name)?, self.share());
@@ -187,7 +192,7 @@ impl Client {
         name: &Bound<'py, PyAny>,
         value: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (name, value) = (convert::bytes("name", name)?, convert::bytes("value", value)?);
@@ -206,7 +211,7 @@ impl Client {
         &self,
         py: Python<'py>,
         name: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (name, options) = (convert::bytes("name", name)?, convert::options(py, timeout)?);

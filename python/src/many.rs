@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList, PyMapping, PyString, PyTuple};
 
 use crate::errors::exception;
-use crate::{convert, expiry};
+use crate::{argument, convert, expiry};
 
 /// Keys, out of anything that can be iterated.
 ///
@@ -19,7 +19,7 @@ pub fn keys(given: &Bound<'_, PyAny>) -> PyResult<Vec<Bytes>> {
     if is_one(given) {
         return wrong("keys must be an iterable of keys, not one", given);
     }
-    given.try_iter()?.map(|key| convert::bytes("key", &key?)).collect()
+    argument::items("keys", given, |key| convert::bytes("key", key))
 }
 
 /// Pairs of a key and a value, out of a mapping or anything that can be iterated.
@@ -27,10 +27,11 @@ pub fn keys(given: &Bound<'_, PyAny>) -> PyResult<Vec<Bytes>> {
 /// # Errors
 /// `TypeError` for anything else; as [`convert::bytes`].
 pub fn pairs(given: &Bound<'_, PyAny>) -> PyResult<Vec<(Bytes, Bytes)>> {
-    match given.cast::<PyMapping>() {
-        Ok(mapping) => mapping.items()?.iter().map(|item| pair(&item)).collect(),
-        Err(_) => given.try_iter()?.map(|item| pair(&item?)).collect(),
-    }
+    let items = match given.cast::<PyMapping>() {
+        Ok(mapping) => mapping.items()?.into_any(),
+        Err(_) => given.clone(),
+    };
+    argument::items("mapping_or_pairs", &items, pair)
 }
 
 fn pair(given: &Bound<'_, PyAny>) -> PyResult<(Bytes, Bytes)> {
@@ -46,7 +47,7 @@ fn pair(given: &Bound<'_, PyAny>) -> PyResult<(Bytes, Bytes)> {
 /// `TypeError` for what has another shape; `InvalidArgument` for a change of a kind that is not known; as
 /// [`convert::bytes`].
 pub fn changes(given: &Bound<'_, PyAny>) -> PyResult<Vec<Change>> {
-    given.try_iter()?.map(|item| change(&item?)).collect()
+    argument::items("changes", given, change)
 }
 
 /// The writes of a commit: changes, of which a put may have a dict with `ttl` or `lease` as a fourth item.
@@ -54,7 +55,7 @@ pub fn changes(given: &Bound<'_, PyAny>) -> PyResult<Vec<Change>> {
 /// # Errors
 /// As [`changes`] and [`expiry::from_dict`].
 pub fn writes(given: &Bound<'_, PyAny>) -> PyResult<Vec<(Change, Expiry)>> {
-    given.try_iter()?.map(|item| write(&item?)).collect()
+    argument::items("writes", given, write)
 }
 
 fn write(given: &Bound<'_, PyAny>) -> PyResult<(Change, Expiry)> {

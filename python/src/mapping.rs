@@ -1,4 +1,4 @@
-//! `distkv.Client` as a mapping from keys to values.
+//! `distkv.Client` as a mapping from keys to values. `distkv._client_mapping` adds the other methods.
 
 use pyo3::exceptions::PyKeyError;
 use pyo3::prelude::*;
@@ -13,7 +13,7 @@ impl Client {
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let value = self.get(py, key, "linearizable", "leader", true, None)?;
+        let value = self.get(py, key, None, "linearizable", "leader", true, None)?;
         if value.is_none() { Err(PyKeyError::new_err(key.clone().unbind())) } else { Ok(value) }
     }
 
@@ -34,7 +34,7 @@ impl Client {
     }
 
     fn __contains__<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<bool> {
-        Ok(!self.get(py, key, "linearizable", "leader", true, None)?.is_none())
+        Ok(!self.get(py, key, None, "linearizable", "leader", true, None)?.is_none())
     }
 
     /// The keys, in the order of their bytes.

@@ -7,6 +7,7 @@ use kvcore::api::{self, Error, Kind, Result};
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
+use crate::argument;
 use crate::client::Client;
 use crate::connection::Connection;
 use crate::convert;
@@ -18,6 +19,7 @@ use crate::wait::{wait, wait_for};
 
 impl Resource for api::Node {
     const NAME: &'static str = "node";
+    const STOPS_NODE: bool = true;
 
     fn close(&self) -> Result<()> {
         api::Node::close(self)
@@ -71,7 +73,7 @@ impl Node {
     #[pyo3(signature = (data_dir=None, **settings))]
     fn start(
         py: Python<'_>,
-        data_dir: Option<crate::settings::DataDir>,
+        #[pyo3(from_py_with = argument::data_dir)] data_dir: Option<crate::settings::DataDir>,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Node> {
         guard(py, || {
@@ -137,7 +139,11 @@ impl Node {
     /// timeout: seconds that it may take. None: no bound. TimeoutError says that it was not enough; the
     ///     node goes on leaving then, as it does after Ctrl-C.
     #[pyo3(signature = (*, timeout=None))]
-    fn leave(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<()> {
+    fn leave(
+        &self,
+        py: Python<'_>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<()> {
         guard(py, || {
             let patience = patience(py, timeout)?;
             let node = get(py, &self.handle)?;
@@ -154,7 +160,11 @@ impl Node {
     ///
     /// timeout: seconds to wait, 0 to only look. None: no bound.
     #[pyo3(signature = (*, timeout=None))]
-    fn wait_departed(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<bool> {
+    fn wait_departed(
+        &self,
+        py: Python<'_>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<bool> {
         guard(py, || {
             let patience = patience(py, timeout)?;
             let node = get(py, &self.handle)?;

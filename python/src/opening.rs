@@ -5,6 +5,7 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 
+use crate::argument;
 use crate::bridge::Bridges;
 use crate::client::Client;
 use crate::connection::Connection;
@@ -17,8 +18,8 @@ use crate::wait::wait;
 
 /// Connects to a cluster through any of its members; the client finds the others itself.
 ///
-/// endpoints: `HOST:PORT` of members, separated by commas.
-/// timeout: seconds that connecting may take, and each call that does not say so itself.
+/// endpoints: `HOST:PORT` of members, as a list or separated by commas.
+/// timeout: seconds or a timedelta, for connecting and for each call without its own.
 /// tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
 /// tls_ca, tls_cert, tls_key: the same files, one by one.
 /// token: a user's token, in place of a certificate; needs TLS.
@@ -29,14 +30,14 @@ use crate::wait::wait;
 #[pyo3(signature = (endpoints, *, timeout=5.0, **settings))]
 pub fn connect(
     py: Python<'_>,
-    endpoints: &str,
-    timeout: f64,
+    #[pyo3(from_py_with = argument::endpoints)] endpoints: String,
+    #[pyo3(from_py_with = argument::connect_timeout)] timeout: f64,
     settings: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<Client> {
     guard(py, || {
         let settings = client_settings(py, timeout, settings)?;
         let _source = logs::start(py)?;
-        let client = wait(py, || settings.connect(endpoints))?;
+        let client = wait(py, || settings.connect(&endpoints))?;
         Ok(Client::new(Connection::remote(client)))
     })
 }
@@ -54,7 +55,7 @@ pub fn connect(
 #[pyo3(signature = (path, **settings))]
 pub fn open(
     py: Python<'_>,
-    path: crate::settings::DataDir,
+    #[pyo3(from_py_with = argument::path)] path: crate::settings::DataDir,
     settings: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<Client> {
     guard(py, || {
@@ -88,14 +89,14 @@ impl Awaited {
     fn connect<'py>(
         &self,
         py: Python<'py>,
-        endpoints: &str,
-        timeout: f64,
+        #[pyo3(from_py_with = argument::endpoints)] endpoints: String,
+        #[pyo3(from_py_with = argument::connect_timeout)] timeout: f64,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let settings = client_settings(py, timeout, settings)?;
             let source = logs::start(py)?;
-            let start = || settings.connect(endpoints);
+            let start = || settings.connect(&endpoints);
             self.0.begin(py, start, move |py, client| {
                 let _source = source;
                 Client::new(Connection::remote(client)).into_py_any(py)
@@ -107,7 +108,7 @@ impl Awaited {
     fn open<'py>(
         &self,
         py: Python<'py>,
-        path: crate::settings::DataDir,
+        #[pyo3(from_py_with = argument::path)] path: crate::settings::DataDir,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -125,7 +126,7 @@ impl Awaited {
     fn node<'py>(
         &self,
         py: Python<'py>,
-        data_dir: Option<crate::settings::DataDir>,
+        #[pyo3(from_py_with = argument::data_dir)] data_dir: Option<crate::settings::DataDir>,
         settings: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {

@@ -2,6 +2,7 @@
 
 use pyo3::prelude::*;
 
+use crate::argument;
 use crate::client::{Client, number};
 use crate::convert;
 use crate::errors::guard;
@@ -19,9 +20,9 @@ impl Client {
         &self,
         py: Python<'py>,
         prefix: Option<&Bound<'py, PyAny>>,
-        consistency: &str,
-        prefer: &str,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::consistency)] consistency: &str,
+        #[pyo3(from_py_with = argument::prefer)] prefer: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let prefix = prefix.map(|prefix| convert::bytes("prefix", prefix)).transpose()?;
@@ -41,8 +42,8 @@ impl Client {
         &self,
         py: Python<'py>,
         prefix: &Bound<'py, PyAny>,
-        allow_all: bool,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::allow_all)] allow_all: bool,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let prefix = convert::bytes("prefix", prefix)?;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kvcore::api::{self, Error, Kind, Op, Pair, Result};
 use parking_lot::Mutex;
@@ -11,8 +12,12 @@ use pyo3::types::{PyBytes, PyList, PyType};
 use crate::bridge::Bridges;
 use crate::connection::Connection;
 use crate::errors::{exception, guard, raise};
+use crate::gevent::Hub;
 use crate::handle::{Handle, Resource, get};
 use crate::wait::follow;
+
+/// How often a greenlet checks for the page that another greenlet waits for.
+const PAGE_POLL: Duration = Duration::from_millis(1);
 
 impl Resource for api::Scan {
     const NAME: &'static str = "scan";
@@ -82,11 +87,20 @@ impl Scan {
 
     /// The next pair; None at the end.
     fn next(&self, py: Python<'_>) -> PyResult<Option<Pair>> {
-        raise(py, self.client.check())?;
-        raise(py, self.handle.check())?;
-        let pair = self.waiting.lock().pop_front();
-        if pair.is_some() {
-            return Ok(pair);
+        loop {
+            raise(py, self.client.check())?;
+            raise(py, self.handle.check())?;
+            let pair = self.waiting.lock().pop_front();
+            if pair.is_some() {
+                return Ok(pair);
+            }
+            // The greenlets of one thread may share a scan.
+            let awaited = matches!(*self.page.lock(), Page::Awaited);
+            if awaited && let Some(hub) = Hub::current(py)? {
+                hub.sleep(PAGE_POLL)?;
+            } else {
+                break;
+            }
         }
         self.fetch(py)?;
         Ok(self.waiting.lock().pop_front())

@@ -1,12 +1,15 @@
 //! Converts the keywords of `Node`, `open` and `connect` using the core's table of settings.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
 use kvcore::api::{NodeOptions, Setting, SettingScope, SettingType, SettingValue, Settings};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
-use pyo3::types::PyDict;
+use pyo3::types::{PyBytes, PyDict, PyString};
 
+use crate::argument;
 use crate::convert;
 use crate::errors::{guard, raise};
 
@@ -85,12 +88,7 @@ fn parse(
         if given.is_none() && !NOT_OPTIONAL.contains(&setting.name) {
             continue;
         }
-        let value = extract(setting, &given).map_err(|error| {
-            if error.is_instance_of::<PyTypeError>(py) {
-                return PyTypeError::new_err(format!("argument '{name}': {}", error.value(py)));
-            }
-            error
-        })?;
+        let value = extract(setting, &given).map_err(|error| argument::named(py, &name, error))?;
         raise(py, settings.set(&name, value))?;
     }
     Ok(settings)
@@ -99,15 +97,25 @@ fn parse(
 fn extract(setting: &Setting, given: &Bound<'_, PyAny>) -> PyResult<SettingValue> {
     Ok(match setting.value_type() {
         SettingType::Text => SettingValue::Text(given.extract()?),
-        SettingType::Path => SettingValue::Path(given.extract()?),
+        SettingType::Path => SettingValue::Path(path(given)?),
         SettingType::Bool => SettingValue::Bool(given.extract()?),
-        SettingType::Integer | SettingType::Bytes => given.extract::<i64>()?.into(),
+        SettingType::Integer => given.extract::<i64>()?.into(),
+        SettingType::Bytes => convert::size(setting.name, given)?.into(),
         SettingType::Float => SettingValue::Float(given.extract()?),
         SettingType::Seconds => {
-            convert::seconds(given.py(), setting.name, given.extract()?)?.into()
+            convert::seconds(given.py(), setting.name, convert::duration(given)?)?.into()
         }
-        SettingType::Addresses => SettingValue::Addresses(given.extract()?),
+        SettingType::Addresses if given.is_instance_of::<PyString>() => {
+            SettingValue::Text(given.extract()?)
+        }
+        SettingType::Addresses => convert::addresses(given)?.into(),
     })
+}
+
+/// Converts a `str`, `bytes` or `os.PathLike`.
+fn path(given: &Bound<'_, PyAny>) -> PyResult<PathBuf> {
+    let path = given.py().import("os")?.call_method1("fsencode", (given,))?;
+    Ok(OsStr::from_bytes(path.cast::<PyBytes>()?.as_bytes()).into())
 }
 
 /// A path argument. Converting it runs `__fspath__`, before the guard of the function that receives it.
@@ -117,6 +125,6 @@ impl FromPyObject<'_, '_> for DataDir {
     type Error = PyErr;
 
     fn extract(given: Borrowed<'_, '_, PyAny>) -> PyResult<DataDir> {
-        guard(given.py(), || given.extract().map(DataDir))
+        guard(given.py(), || path(&given).map(DataDir))
     }
 }

@@ -13,7 +13,7 @@ use pyo3::types::{PyBytes, PyDict};
 use crate::client::{Client, number, object};
 use crate::errors::{guard, raise};
 use crate::handle::{Handle, Resource, get};
-use crate::{check, convert, expiry, many};
+use crate::{argument, check, convert, expiry, many};
 
 impl Resource for api::Transaction {
     const NAME: &'static str = "transaction";
@@ -123,9 +123,9 @@ impl Transaction {
         prefix: Option<&Bound<'py, PyAny>>,
         start: Option<&Bound<'py, PyAny>>,
         end: Option<&Bound<'py, PyAny>>,
-        reverse: bool,
-        limit: Option<i64>,
-        keys_only: bool,
+        #[pyo3(from_py_with = argument::reverse)] reverse: bool,
+        #[pyo3(from_py_with = argument::limit)] limit: Option<i64>,
+        #[pyo3(from_py_with = argument::keys_only)] keys_only: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let options = ScanOptions {
@@ -173,7 +173,10 @@ impl Transaction {
     /// ConflictError without another attempt. Does not block.
     fn fence(&self, py: Python<'_>, lock: &Bound<'_, PyAny>) -> PyResult<()> {
         guard(py, || {
-            let fence = self.required(py, expiry::fence(lock))?;
+            let fence = self.required(
+                py,
+                expiry::fence(lock).map_err(|error| argument::named(py, "lock", error)),
+            )?;
             raise(py, get(py, &self.handle)?.fence(fence))
         })
     }
@@ -228,7 +231,7 @@ impl Client {
         &self,
         py: Python<'py>,
         function: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let mut attempt = Bound::new(py, self._begin(py, function, timeout)?)?;
@@ -264,7 +267,7 @@ impl Client {
         checks: &Bound<'py, PyAny>,
         writes: &Bound<'py, PyAny>,
         fence: Option<&Bound<'py, PyAny>>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (checks, writes) = (check::checks(checks)?, many::writes(writes)?);
@@ -291,8 +294,8 @@ impl Client {
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
-        by: i64,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::by)] by: i64,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
@@ -306,7 +309,7 @@ impl Client {
         &self,
         py: Python<'_>,
         function: &Bound<'_, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Transaction> {
         guard(py, || {
             if !function.is_callable() {

@@ -9,6 +9,7 @@ use kvcore::api::{self, Result, WatchOptions};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
+use crate::argument;
 use crate::client::{Client, object};
 use crate::convert;
 use crate::errors::{guard, raise};
@@ -131,7 +132,11 @@ impl Watch {
     /// Returns the next event, or None if there is none within `timeout` seconds (None: no limit).
     /// ClosedError after `close`.
     #[pyo3(signature = (timeout=None))]
-    fn next(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Option<Event>> {
+    fn next(
+        &self,
+        py: Python<'_>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Option<Event>> {
         guard(py, || {
             let timeout = convert::options(py, timeout)?.timeout;
             let event = self.receive(py, timeout.map(|timeout| Instant::now() + timeout))?;
@@ -215,10 +220,10 @@ impl Client {
         py: Python<'py>,
         key: Option<&Bound<'py, PyAny>>,
         prefix: Option<&Bound<'py, PyAny>>,
-        initial: bool,
-        mark_synced: bool,
+        #[pyo3(from_py_with = argument::initial)] initial: bool,
+        #[pyo3(from_py_with = argument::mark_synced)] mark_synced: bool,
         cursor: Option<&Bound<'py, PyAny>>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let mut options = WatchOptions::default();
@@ -248,7 +253,7 @@ impl Client {
         &self,
         py: Python<'py>,
         name: &Bound<'py, PyAny>,
-        timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (name, options) = (convert::bytes("name", name)?, convert::options(py, timeout)?);

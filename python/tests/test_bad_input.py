@@ -1,5 +1,6 @@
 """Every bad input is refused with an error that names it."""
 
+import ctypes
 import re
 import socket
 import subprocess
@@ -50,7 +51,7 @@ def test_a_value_that_is_too_large(db: distkv.Client) -> None:
     assert db.get("large") is None
 
 
-@pytest.mark.parametrize("bad", [1, 1.5, None, ["k"], object(), memoryview(b"1234").cast("I")])
+@pytest.mark.parametrize("bad", [1, 1.5, None, ["k"], object(), (ctypes.py_object * 1)("k")])
 def test_a_key_or_value_of_the_wrong_type(db: distkv.Client, bad: Any) -> None:
     name = type(bad).__name__
     for verb in every_verb(db, bad):
@@ -82,7 +83,7 @@ def test_a_timeout_out_of_range(db: distkv.Client, timeout: float) -> None:
     "call",
     [
         lambda: distkv.Node(listen=7400),
-        lambda: distkv.Node(join="127.0.0.1:7400"),
+        lambda: distkv.Node(join=b"127.0.0.1:7400"),
         lambda: distkv.Node(join=[7400]),
         lambda: distkv.Node(partitions="64"),
         lambda: distkv.Node(weight="heavy"),

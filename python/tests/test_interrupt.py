@@ -7,7 +7,7 @@ from conftest import Run, succeeded
 # A thread of the program sends the signal once the main thread is inside `blocked`; the program then
 # prints how long the call took to end.
 FRAME = """
-import os, signal, sys, threading, time
+import os, signal, sys, threading, time, traceback
 import distkv
 
 # A shell that runs the tests in the background hands them an ignored SIGINT, and Python keeps that.
@@ -15,7 +15,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 def interrupt():
     main = threading.main_thread().ident
-    while sys._current_frames()[main].f_code.co_name != "blocked":
+    while all(frame.f_code.co_name != "blocked" for frame, _ in traceback.walk_stack(sys._current_frames()[main])):
         time.sleep(0.01)
     time.sleep(0.3)  # from the first line of `blocked` into the library
     globals()["sent"] = time.monotonic()

@@ -122,7 +122,7 @@ def test_two_scans_do_not_mind_each_other(kv: distkv.Client, own: bytes) -> None
 
 
 @pytest.mark.parametrize("option", ["prefix", "start", "end"])
-@pytest.mark.parametrize("bad", [1, ["k"], memoryview(b"1234").cast("I")])
+@pytest.mark.parametrize("bad", [1, ["k"], 1.5])
 def test_a_bound_of_the_wrong_type(db: distkv.Client, option: str, bad: Any) -> None:
     with pytest.raises(TypeError, match=f"{option} must be bytes, .*not `{type(bad).__name__}`"):
         db.scan(**{option: bad})
@@ -136,15 +136,26 @@ def test_an_option_of_the_wrong_type(db: distkv.Client, options: dict[str, Any])
         db.scan(**options)
 
 
+def test_start_and_end_narrow_a_prefix(kv: distkv.Client, own: bytes) -> None:
+    prefix = own + b"b/"
+    keys = [prefix + b"%d" % n for n in range(7)]
+    kv.put_many(dict.fromkeys([own + b"a", *keys, own + b"c"], ""))
+    pages, start = [], b""
+    while page := list(kv.scan(prefix=prefix, start=start, limit=3, keys_only=True)):
+        pages.append(page)
+        start = page[-1] + b"\0"
+    assert pages == [keys[:3], keys[3:6], keys[6:]]
+    assert list(kv.scan(prefix=prefix, end=keys[2], reverse=True, keys_only=True)) == [keys[1], keys[0]]
+    assert list(kv.scan(prefix=prefix, start=own + b"c")) == []
+    assert kv.transact(lambda tx: tx.scan(prefix=prefix, start=keys[5], keys_only=True)) == keys[5:]
+
+
 def test_options_that_make_no_sense(db: distkv.Client) -> None:
     scan: Any = db.scan
     with pytest.raises(TypeError):
         scan(b"prefix")
     with pytest.raises(distkv.InvalidArgumentError, match="argument=`limit` value=`-1`"):
         scan(limit=-1)
-    for bound in ("start", "end"):
-        with pytest.raises(distkv.InvalidArgumentError, match="a prefix, or a start and an end"):
-            scan(prefix="a", **{bound: "b"})
     with pytest.raises(distkv.InvalidArgumentError, match="argument=`timeout`"):
         scan(timeout=-1)
     with pytest.raises(TypeError):

@@ -1,0 +1,11 @@
+"""The types of arguments that many calls share."""
+
+from collections.abc import Iterable
+from datetime import timedelta
+from os import PathLike
+from typing import TypeAlias
+
+Addresses: TypeAlias = str | Iterable[str]
+Duration: TypeAlias = float | timedelta
+FilePath: TypeAlias = str | bytes | PathLike[str] | PathLike[bytes]
+Size: TypeAlias = int | str

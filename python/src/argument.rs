@@ -1,0 +1,91 @@
+//! Extractors for `#[pyo3(from_py_with = ..)]`, one for each argument name.
+//!
+//! Their `TypeError` names the argument in its message. pyo3 does so only in a note, which `str(error)` omits.
+
+use pyo3::exceptions::PyTypeError;
+use pyo3::prelude::*;
+
+use crate::convert;
+
+/// Adds an argument's name to a `TypeError`. Other errors are unchanged.
+pub fn named(py: Python<'_>, name: &str, error: PyErr) -> PyErr {
+    if !error.get_type(py).is(py.get_type::<PyTypeError>()) {
+        return error;
+    }
+    let renamed = PyTypeError::new_err(format!("argument '{name}': {}", error.value(py)));
+    renamed.set_cause(py, error.cause(py));
+    renamed.set_traceback(py, error.traceback(py));
+    renamed
+}
+
+/// Converts each item of an iterable argument. An exception that the iterator raises is unchanged.
+///
+/// # Errors
+/// `TypeError` if it is not iterable; those of the iterator and of `convert`.
+pub fn items<T>(
+    name: &str,
+    given: &Bound<'_, PyAny>,
+    convert: impl Fn(&Bound<'_, PyAny>) -> PyResult<T>,
+) -> PyResult<Vec<T>> {
+    let named = |error| named(given.py(), name, error);
+    given.try_iter().map_err(named)?.map(|item| convert(&item?).map_err(named)).collect()
+}
+
+/// Defines extractors that use the conversion of the parameter's Rust type.
+macro_rules! by_type {
+    ($($name:ident)*) => {$(
+        pub fn $name<'a, 'py, T: FromPyObject<'a, 'py>>(given: &'a Bound<'py, PyAny>) -> PyResult<T> {
+            given.extract::<T>().map_err(|error| named(given.py(), stringify!($name), error.into()))
+        }
+    )*};
+}
+
+by_type! {
+    allow_all by consistency copy data_dir force id if_absent if_revision initial keys_only limit mark_synced
+    max_dead_fraction moves_per_node node partition partitions path paused permission prefer replication_factor
+    reverse revision revision_floor role user with_nodes without_nodes
+}
+
+fn optional<T>(
+    name: &str,
+    given: &Bound<'_, PyAny>,
+    convert: impl FnOnce(&Bound<'_, PyAny>) -> PyResult<T>,
+) -> PyResult<Option<T>> {
+    if given.is_none() {
+        return Ok(None);
+    }
+    convert(given).map(Some).map_err(|error| named(given.py(), name, error))
+}
+
+pub fn timeout(given: &Bound<'_, PyAny>) -> PyResult<Option<f64>> {
+    optional("timeout", given, convert::duration)
+}
+
+/// The `timeout` of `connect`, which cannot be None.
+pub fn connect_timeout(given: &Bound<'_, PyAny>) -> PyResult<f64> {
+    convert::duration(given).map_err(|error| named(given.py(), "timeout", error))
+}
+
+pub fn dead_node_timeout(given: &Bound<'_, PyAny>) -> PyResult<Option<f64>> {
+    optional("dead_node_timeout", given, convert::duration)
+}
+
+pub fn rate(given: &Bound<'_, PyAny>) -> PyResult<Option<i64>> {
+    optional("rate", given, |given| convert::size("rate", given))
+}
+
+pub fn move_rate(given: &Bound<'_, PyAny>) -> PyResult<Option<i64>> {
+    optional("move_rate", given, |given| convert::size("move_rate", given))
+}
+
+pub fn endpoints(given: &Bound<'_, PyAny>) -> PyResult<String> {
+    let addresses =
+        convert::addresses(given).map_err(|error| named(given.py(), "endpoints", error))?;
+    Ok(addresses.join(","))
+}
+
+/// Converts a `timeout` to seconds, for the waits that `distkv.aio` limits itself.
+#[pyfunction]
+pub fn timeout_seconds(given: &Bound<'_, PyAny>) -> PyResult<Option<f64>> {
+    timeout(given)
+}

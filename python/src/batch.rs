@@ -1,0 +1,117 @@
+//! The methods of `distkv.Client` that read or write many keys in one call.
+
+use pyo3::prelude::*;
+use pyo3::types::PyBytes;
+
+use crate::client::{Client, object};
+use crate::errors::guard;
+use crate::{argument, convert, many};
+
+#[pymethods]
+impl Client {
+    /// The values of many keys, of any iterable, in one call: a dict from each key, as bytes, in the order
+    /// asked, to its value, or None if it is absent. Those of one partition are of one moment, as far as they take
+    /// no more than 4 MiB. 10,000 keys
+    /// and 256 MiB of values at most. `consistency` and `prefer` are as for `get`.
+    ///
+    ///     >>> db["a"] = "1"
+    ///     >>> db.get_many(["a", "b"])
+    ///     {b'a': b'1', b'b': None}
+    ///
+    /// If some keys fail, the first failure in their order is raised. Its `answers` is that dict, with an
+    /// exception in place of each value that could not be had.
+    #[pyo3(signature = (keys, *, consistency="linearizable", prefer="leader", timeout=None))]
+    fn get_many<'py>(
+        &self,
+        py: Python<'py>,
+        keys: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::consistency)] consistency: &str,
+        #[pyo3(from_py_with = argument::prefer)] prefer: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let keys = many::keys(keys)?;
+            let options = convert::reading(py, timeout, consistency, prefer)?;
+            let asked = keys.clone();
+            self.call(
+                py,
+                move |client| client.get_many(asked, options),
+                move |py, answers| {
+                    let answers = many::by_key(py, &keys, answers, |entry| match entry {
+                        Some(entry) => Ok(PyBytes::new(py, &entry.value).into_any()),
+                        None => Ok(py.None().into_bound(py)),
+                    });
+                    object(py, answers?)
+                },
+            )
+        })
+    }
+
+    /// Sets the values of many keys, of a mapping or an iterable of pairs, in one call: a dict from each key,
+    /// as bytes, to its new revision. It is atomic within each partition only, as `batch`, and has the same
+    /// limits.
+    ///
+    ///     >>> list(db.put_many({"a": "1", "b": "2"}))
+    ///     [b'a', b'b']
+    ///     >>> list(db.put_many((f"user/{n}", name) for n, name in enumerate(["Ada", "Grace"])))
+    ///     [b'user/0', b'user/1']
+    ///
+    /// If some keys fail, the first failure in their order is raised. Its `answers` is that dict, with an
+    /// exception in place of each revision that there is none of.
+    #[pyo3(signature = (mapping_or_pairs, *, timeout=None))]
+    fn put_many<'py>(
+        &self,
+        py: Python<'py>,
+        mapping_or_pairs: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let pairs = many::pairs(mapping_or_pairs)?;
+            let options = convert::options(py, timeout)?;
+            let keys: Vec<_> = pairs.iter().map(|(key, _)| key.clone()).collect();
+            self.call(
+                py,
+                move |client| client.put_many(pairs, options),
+                move |py, answers| {
+                    let show = |revision: u64| Ok(revision.into_pyobject(py)?.into_any());
+                    object(py, many::by_key(py, &keys, answers, show)?)
+                },
+            )
+        })
+    }
+
+    /// Makes many changes in one call, each `("put", key, value)` or `("delete", key)`: a list with the new
+    /// revision for each put, and for each delete whether the key existed. 10,000
+    /// changes and 16 MiB at most. For conditions, or atomicity across partitions, use `commit`.
+    ///
+    /// It is atomic within each partition only. Which keys share a partition is up to distkv: the changes to
+    /// them are made in their order and as one step, all or none, and nobody sees a part. Changes to other
+    /// partitions are steps of their own, seen one by one; some may be made and others not.
+    ///
+    ///     >>> revision, existed = db.batch([("put", "a", "1"), ("delete", "b")])
+    ///     >>> revision > 0, existed
+    ///     (True, False)
+    ///
+    /// If some changes fail, the first failure in their order is raised. Its `answers` is that list, with
+    /// an exception in place of what each change that failed would have come to.
+    #[pyo3(signature = (changes, *, timeout=None))]
+    fn batch<'py>(
+        &self,
+        py: Python<'py>,
+        changes: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let changes = many::changes(changes)?;
+            let options = convert::options(py, timeout)?;
+            self.call(
+                py,
+                move |client| client.batch(changes, options),
+                |py, answers| {
+                    let answers = many::in_order(py, answers, |changed| many::changed(py, changed));
+                    object(py, answers?)
+                },
+            )
+        })
+    }
+}
