@@ -69,10 +69,10 @@ impl<'a> Columns<'a> {
         if used > self.width {
             let remedy = match self.options.selects_columns() {
                 true => "",
-                false => ", or select two with --key-column and --value-column",
+                false => "select two with --key-column and --value-column, or ",
             };
             let (width, hint) = (self.width, self.hints.extra_columns);
-            return Err(format!("the row has {used} columns instead of {width}; {hint}{remedy}"));
+            return Err(format!("the row has {used} columns instead of {width}; {remedy}{hint}"));
         }
         let cell = |index: usize| match row.get(index) {
             Some(&cell) => Ok(if self.options.trim { cell.trim() } else { cell }),
@@ -121,6 +121,8 @@ impl<'a> Columns<'a> {
             if is(key, &KEY_WORDS) && is(value, &VALUE_WORDS) {
                 output.warn("this row looks like a header, but is loaded as a pair; to skip a title above it, use --skip-rows with --header", line);
             }
+        } else if value.is_empty() && (key.starts_with(char::is_uppercase) || key.contains(' ')) {
+            output.warn("this row looks like a title, but is loaded as a key with an empty value; to skip it, use --skip-rows", line);
         } else if (is(key, &KEY_WORDS) && last_word(value).is_some())
             || (is(value, &VALUE_WORDS) && last_word(key).is_some())
             || (is(key, &VALUE_WORDS) && is(value, &KEY_WORDS))

@@ -231,6 +231,7 @@ fn a_likely_header_is_loaded_with_a_warning() {
         &["line 1: this row looks like a header"],
     );
     reads("", "User ID,Email\n", &[("User ID", "Email")], &["--header"]);
+    reads("", "Sales report,\n,\nx,1\n", &[("Sales report", ""), ("x", "1")], &["like a title"]);
     reads("--header", "Report,\nkey,value\n", &[("key", "value")], &["--skip-rows"]);
     reads("--header", "key\tvalue\nx\t1\n", &[("x", "1")], &[]);
 }

@@ -17,7 +17,7 @@ const SAMPLE_LINES: usize = 1000;
 const SAMPLE_BYTES: usize = 16 << 20;
 
 const HINTS: Hints = Hints {
-    one_column: "no tab found; expected KEY TAB VALUE; use --format csv for CSV, or --skip-rows for a title",
+    one_column: "no tab found; expected KEY TAB VALUE; use --format csv for commas, semicolons or quoted fields, or --skip-rows for a title",
     extra_columns: "escape tabs in keys and values as \\t",
 };
 

@@ -1,0 +1,21 @@
+//! Tests of the `distkv` binary that need no cluster. The others are in `tests/cluster`.
+
+use std::fs;
+use std::process::Command;
+
+#[test]
+fn a_dry_run_shortens_long_values_and_leaves_a_checkpoint_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, progress) = (dir.path().join("pairs.csv"), dir.path().join("pairs.csv.progress"));
+    let checkpoint = "{\"offset\":4,\"lines\":1}\n";
+    fs::write(&file, format!("a,1\nb,{}\n", "ä".repeat(150))).unwrap();
+    fs::write(&progress, checkpoint).unwrap();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_distkv"));
+    let output = command.args(["load", "--dry-run"]).arg(&file).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let pairs = format!("a\t1\nb\t{}... (300 bytes)\n", "ä".repeat(100));
+    let expected = format!("format: csv, delimiter ',', UTF-8\nwould load 2\n{pairs}");
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
+    assert_eq!(fs::read_to_string(&progress).unwrap(), checkpoint);
+}
