@@ -39,7 +39,7 @@ HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h incl
 PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
-.PHONY: help setup build trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
+.PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
 	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-regression bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
@@ -146,6 +146,20 @@ swift: $(SWIFT) ## build the Swift package and its native library into dist/swif
 demo: build ## start a local cluster, kill a node and verify that no data is lost
 	.venv/bin/python examples/python/demo.py
 
+.venv/.package-tools: scripts/requirements-package.txt .venv/.tools
+	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
+	@touch $@
+
+package: build $(UNIFFI) .venv/.package-tools ## build a wheel, sdist, tarball and jar for glibc 2.28 into dist/package
+	scripts/package.sh $(VERSION)
+
+client-only: ## build the C and UniFFI libraries without RocksDB into dist/client-only: TARGET=rust-triple
+	export ROCKSDB_LIB_DIR=unused; $(ENV) cargo build --release --locked -p distkv-c -p distkv-uniffi --no-default-features \
+		--features client-only --target $(or $(TARGET),host-tuple) --target-dir dist/client-only
+
+check-targets: ## type-check the client-only libraries for macOS, iOS, Android and Linux on aarch64
+	scripts/check-targets.sh
+
 # Not there as long as a language is missing, so that the next `make` looks again.
 POLYGLOT := dist/polyglot/.built
 $(POLYGLOT): $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(UNIFFI) scripts/polyglot.sh $(call sources,bindings/uniffi examples/polyglot)
@@ -242,7 +256,7 @@ compat: build kotlin-if-available $(SWIFT) ## test the released version's progra
 	$(PYTEST) tests/compat
 	@$(SUBMAKE) upgrade FROM=468ad0c
 
-test-deploy: build ## test certificate rotation, grpcurl, Prometheus and the files in examples/deploy
+test-deploy: build ## test certificate rotation, grpcurl, the Go and Node clients, Prometheus and the files in examples/deploy
 	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" .venv/bin/python -m pytest --numprocesses=3 tests/deploy
 
 test-c: build

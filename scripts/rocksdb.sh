@@ -4,6 +4,8 @@
 #
 # Why not the crate's own build: it takes three times as long, and runs again for every profile and
 # every target directory. The source is the one inside the crate, so the two cannot differ.
+#
+# DISTKV_ZIG names a directory with `cc` and `c++` to use instead of clang; see package.sh.
 set -euo pipefail
 
 manifest=${1:-$(dirname "$0")/../Cargo.toml}
@@ -27,6 +29,10 @@ read -r version source < <(source_of_crate)
 # Each function has a section of its own, so that the linker leaves out what nobody calls: a sixth of the library.
 # The name says both, because an archive without them may lie in an older cache.
 compiled=$cache/rocksdb-$version-$(uname -m)-pic-sections
+cc=clang cxx=clang++ cpu=x86-64-v2 # SSE4.2: hardware CRC32C
+if [ -n "${DISTKV_ZIG:-}" ]; then
+    cc=$DISTKV_ZIG/cc cxx=$DISTKV_ZIG/c++ cpu=x86_64_v2 compiled+=-${DISTKV_ZIG##*/}
+fi
 target=$compiled-no-destructors
 if [ -f "$target/lib/librocksdb.a" ]; then
     printf '%s\n' "$target"
@@ -44,14 +50,16 @@ fi
 
 if [ ! -f "$compiled/lib/librocksdb.a" ]; then
     portable=1
-    [ "$(uname -m)" = x86_64 ] && portable=x86-64-v2 # SSE4.2: hardware CRC32C
+    [ "$(uname -m)" = x86_64 ] && portable=$cpu
 
     build=$compiled.build
     printf 'building RocksDB (%s) once into %s: about 6 minutes on 2 cores\n' "$version" "$compiled" >&2
-    mkdir -p "$build"
+    mkdir -p "$build/lz4"
+    # Apart from the machine's other headers, which belong to its own glibc.
+    cp "$(pkg-config --variable=includedir liblz4)"/lz4*.h "$build/lz4/"
     cmake -S "$source/rocksdb" -B "$build" -G Ninja \
-        -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++ \
-        -DWITH_GFLAGS=OFF -DWITH_TESTS=OFF -DWITH_ALL_TESTS=OFF -DWITH_TOOLS=OFF \
+        -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_COMPILER="$cc" -DCMAKE_CXX_COMPILER="$cxx" -Dlz4_INCLUDE_DIRS="$build/lz4" \
+        -DWITH_GFLAGS=OFF -DWITH_LIBURING=OFF -DWITH_TESTS=OFF -DWITH_ALL_TESTS=OFF -DWITH_TOOLS=OFF \
         -DWITH_CORE_TOOLS=OFF -DWITH_BENCHMARK_TOOLS=OFF -DWITH_TRACE_TOOLS=OFF \
         -DROCKSDB_BUILD_SHARED=OFF -DWITH_LZ4=ON -DPORTABLE="$portable" -DFAIL_ON_WARNINGS=OFF \
         -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_CXX_FLAGS='-ffunction-sections -fdata-sections' \

@@ -19,7 +19,24 @@
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <dist>${project.basedir}/../../../dist</dist>
     <kotlin.version>2.4.21</kotlin.version>
+    <!-- JNA's name for the platform that the library in dist was built for. Default: this machine's. -->
+    <native.platform>${native.os}-${native.arch}</native.platform>
+    <native.os>linux</native.os>
+    <native.arch>x86-64</native.arch>
   </properties>
+
+  <profiles>
+    <profile>
+      <id>macos</id>
+      <activation><os><family>mac</family></os></activation>
+      <properties><native.os>darwin</native.os></properties>
+    </profile>
+    <profile>
+      <id>aarch64</id>
+      <activation><os><arch>aarch64</arch></os></activation>
+      <properties><native.arch>aarch64</native.arch></properties>
+    </profile>
+  </profiles>
 
   <dependencies>
     <dependency>
@@ -65,10 +82,10 @@
     <sourceDirectory>src/main/kotlin</sourceDirectory>
     <testSourceDirectory>src/test/kotlin</testSourceDirectory>
     <resources>
-      <!-- The native library, where JNA looks for it: linux-x86-64/libdistkv_uniffi.so -->
+      <!-- The native library, where JNA looks for it, such as linux-x86-64/libdistkv_uniffi.so -->
       <resource>
         <directory>${dist}/uniffi/lib</directory>
-        <targetPath>linux-x86-64</targetPath>
+        <targetPath>${native.platform}</targetPath>
       </resource>
     </resources>
     <plugins>

@@ -8,6 +8,7 @@ let lib = Context.packageDirectory + "/lib"
 
 let package = Package(
     name: "distkv",
+    platforms: [.macOS(.v13), .iOS(.v16)],
     products: [.library(name: "Distkv", targets: ["Distkv"])],
     targets: [
         .target(name: "Distkv", dependencies: ["DistkvFFI", "DistkvDirect"]),
@@ -16,7 +17,7 @@ let package = Package(
             dependencies: ["distkv_uniffiFFI"],
             // The generated code knows nothing of Swift 6's rules.
             swiftSettings: [.swiftLanguageMode(.v5)],
-            linkerSettings: [.linkedLibrary("distkv_uniffi"), .unsafeFlags(["-L\(lib)", "-Xlinker", "-rpath=\(lib)"])]),
+            linkerSettings: [.linkedLibrary("distkv_uniffi"), .unsafeFlags(["-L\(lib)", "-Xlinker", "-rpath", "-Xlinker", lib])]),
         .systemLibrary(name: "distkv_uniffiFFI"),
         .systemLibrary(name: "DistkvDirect"),
         .testTarget(name: "DistkvTests", dependencies: ["Distkv", "DistkvFFI"]),
