@@ -12,8 +12,9 @@ fn main() {
     let target =
         ["ARCH", "OS", "ENV"].map(|part| std::env::var(format!("CARGO_CFG_TARGET_{part}")));
     if target.iter().flatten().eq(["x86_64", "linux", "gnu"]) {
-        // Functions that came out the same are kept once, which saves 400 KB. LLD can do that, the linker that
+        // Functions that came out the same are kept once, which keeps the library within its size limit. `safe`
+        // would skip those of Rust, which does not promise distinct addresses anyway. LLD can do that, the linker that
         // rustc brings along for this target; others may not know the option.
-        println!("cargo::rustc-cdylib-link-arg=-Wl,--icf=safe");
+        println!("cargo::rustc-cdylib-link-arg=-Wl,--icf=all");
     }
 }
