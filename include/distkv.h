@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 6
+#define DISTKV_API_VERSION 7
 
 /**
  * No error.
@@ -774,8 +774,8 @@ distkv_error *distkv_options_set_prefer(distkv_options *options,
                                         int prefer);
 
 /**
- * Scan or watch: only keys with this prefix (copied, at most 16 KiB, empty for all keys). Cannot be combined with
- * the start or end of a scan, or the key of a watch. Default for a scan: all keys.
+ * Scan or watch: only keys with this prefix (copied, at most 16 KiB, empty for all keys). The start and end of a
+ * scan narrow it further. Cannot be combined with the key of a watch. Default for a scan: all keys.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_TOO_LARGE. For one thread at a time.
  */
@@ -1159,8 +1159,7 @@ distkv_future *distkv_client_update_async(const distkv_client *client,
  *                only.
  * @param scan    Receives the scan, NULL on failure. Free it with distkv_scan_free, before or after the client;
  *                once that is closed, distkv_scan_next returns DISTKV_CLOSED as soon as it needs another page.
- * @return NULL, or DISTKV_INVALID_ARGUMENT (such as a prefix together with a start), DISTKV_CLOSED,
- * DISTKV_FORKED, DISTKV_INTERNAL. Thread-safe.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_INTERNAL. Thread-safe.
  */
 distkv_error *distkv_client_scan(const distkv_client *client,
                                  const distkv_options *options,
@@ -1221,6 +1220,30 @@ distkv_error *distkv_scan_close(const distkv_scan *scan);
  * nothing; neither does a scan created before a fork, in the child. No other thread may be using the handle.
  */
 void distkv_scan_free(distkv_scan *scan);
+
+/**
+ * Opens a store that other processes of this machine may open in the same way, and blocks until it serves. One
+ * of them runs the node, and another takes over when that one closes its client or dies. Unless the listen
+ * address is set, the node serves only this OS user. Since API version 7.
+ *
+ * @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
+ *                 for the call.
+ * @param options  The node's settings, which apply while this process runs it; NULL for the defaults. Read
+ *                 during the call only.
+ * @param client   Receives the client, NULL on failure. Free it with distkv_client_free.
+ * @return NULL, or DISTKV_INVALID_ARGUMENT (such as a directory that is open and not shared), DISTKV_UNAVAILABLE
+ * (the host did not answer within the start timeout), or another error of distkv_node_open. Thread-safe.
+ */
+distkv_error *distkv_client_open_shared(const char *data_dir,
+                                        const distkv_options *options,
+                                        distkv_client **client);
+
+/**
+ * Asynchronous form of distkv_client_open_shared, with the same arguments. Since API version 7.
+ *
+ * @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_open_shared_async(const char *data_dir, const distkv_options *options);
 
 /**
  * Returns the number of results. 0 if `answers` is NULL. Thread-safe.

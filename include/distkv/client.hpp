@@ -58,6 +58,23 @@ public:
         });
     }
 
+    /// Opens a store that other processes of this machine may open in the same way. One of them runs the node, and
+    /// another takes over when it ends. `named` sets node options by name.
+    static result<client> open_shared(const std::string &data_dir, const named_settings &named = {})
+    {
+        distkv_client *opened = nullptr;
+        distkv_error *failure = detail::settings(time_limit{}, named).call([&](const distkv_options *settings) {
+            return distkv_client_open_shared(data_dir.c_str(), settings, &opened);
+        });
+        return detail::outcome(failure, client(opened));
+    }
+    static future<client> open_shared_async(const std::string &data_dir, const named_settings &named = {})
+    {
+        return detail::begin(detail::settings(time_limit{}, named), take_client, [&](const distkv_options *settings) {
+            return distkv_client_open_shared_async(data_dir.c_str(), settings);
+        });
+    }
+
     /// Takes over a client of the C interface.
     explicit client(distkv_client *from) : handle_(from) {}
 

@@ -448,6 +448,9 @@ def connect(endpoints: Addresses, *, timeout: Duration = 5.0, **settings: Unpack
     return _Opening(lambda awaited: awaited.connect(endpoints, timeout, **settings))
 
 
-def open(path: FilePath, **settings: Unpack[_Settings]) -> _Opening:
-    """Opens a store in a directory: a node of its own in this process, and a client over it."""
-    return _Opening(lambda awaited: awaited.open(path, **settings))
+def open(path: FilePath, *, shared: bool = False, **settings: Unpack[_Settings]) -> _Opening:
+    """Opens a store in a directory: a node of its own in this process, and a client over it.
+
+    shared: let several processes open the directory. One runs the node, and another takes over when it ends.
+    """
+    return _Opening(lambda awaited: awaited.open(path, shared=shared, **settings))

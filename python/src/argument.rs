@@ -43,7 +43,7 @@ macro_rules! by_type {
 by_type! {
     allow_all by consistency copy data_dir force id if_absent if_revision initial keys_only limit mark_synced
     max_dead_fraction moves_per_node node partition partitions path paused permission prefer replication_factor
-    reverse revision revision_floor role user with_nodes without_nodes
+    reverse revision revision_floor role shared user with_nodes without_nodes
 }
 
 fn optional<T>(

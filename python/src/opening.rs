@@ -46,21 +46,29 @@ pub fn connect(
 /// client stops the node. Takes the same keywords as `Node`. Unless `listen` is given, its loopback
 /// port serves only processes of the same OS user.
 ///
+/// shared: let several processes open the directory, each with `shared=True`. One runs the node, and
+///     another takes over when it ends.
+///
 ///     >>> with distkv.open("data") as db:
 ///     ...     revision = db.put("greeting", "hello")
 ///     >>> with distkv.open("data") as db:
 ///     ...     db.get("greeting")
 ///     b'hello'
 #[pyfunction]
-#[pyo3(signature = (path, **settings))]
+#[pyo3(signature = (path, *, shared=false, **settings))]
 pub fn open(
     py: Python<'_>,
     #[pyo3(from_py_with = argument::path)] path: crate::settings::DataDir,
+    #[pyo3(from_py_with = argument::shared)] shared: bool,
     settings: Option<&Bound<'_, PyDict>>,
 ) -> PyResult<Client> {
     guard(py, || {
         let config = store_config(py, path, settings)?;
         let _source = logs::start(py)?;
+        if shared {
+            let client = wait(py, || api::Client::open_shared(config))?;
+            return Ok(Client::new(Connection::remote(client)));
+        }
         let node = wait(py, || api::Node::start_with(config))?;
         own(py, node)
     })
@@ -104,16 +112,24 @@ impl Awaited {
         })
     }
 
-    #[pyo3(signature = (path, **settings))]
+    #[pyo3(signature = (path, *, shared=false, **settings))]
     fn open<'py>(
         &self,
         py: Python<'py>,
         #[pyo3(from_py_with = argument::path)] path: crate::settings::DataDir,
+        #[pyo3(from_py_with = argument::shared)] shared: bool,
         settings: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let config = store_config(py, path, settings)?;
             let source = logs::start(py)?;
+            if shared {
+                let start = || api::Client::open_shared(config);
+                return self.0.begin(py, start, move |py, client| {
+                    let _source = source;
+                    Client::new(Connection::remote(client)).into_py_any(py)
+                });
+            }
             let start = || api::Node::start_with(config);
             self.0.begin(py, start, move |py, node| {
                 let _source = source;

@@ -7,6 +7,7 @@ import http.client
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -23,16 +24,16 @@ import pytest
 EXAMPLES = Path(__file__).parents[2] / "examples/python"
 KILLS = int(os.environ.get("KILLS", "3"))
 WORKERS = 4
-PATIENCE = 120
+TIMEOUT = 120
 
 SERVERS = {
-    "gunicorn": f"gunicorn -w {WORKERS} --bind 127.0.0.1:0 --timeout {PATIENCE} --no-control-socket web_wsgi:app",
+    "gunicorn": f"gunicorn -w {WORKERS} --bind 127.0.0.1:0 --timeout {TIMEOUT} --no-control-socket web_wsgi:app",
     "uvicorn": f"uvicorn --workers {WORKERS} --port 0 --timeout-worker-healthcheck 20 --no-access-log web_asgi:app",
 }
 
 
 def wait_for(what, condition):
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not (result := condition()):
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.01)
@@ -108,7 +109,7 @@ def serving(name, directory, log):
     try:
         yield Server(process, log)
         process.terminate()
-        process.wait(PATIENCE)
+        process.wait(TIMEOUT)
     except BaseException:
         print(log.read_text())
         raise
@@ -135,7 +136,7 @@ class Load:
         self.stop = threading.Event()
 
     def request(self, counter, headers):
-        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=PATIENCE)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT)) as connection:
             connection.connect()
             own_port, sent = connection.sock.getsockname()[1], time.monotonic()
             try:
@@ -227,7 +228,7 @@ class Program:
         print(expression, file=self.process.stdin, flush=True)
 
     def receive(self):
-        watchdog = threading.Timer(PATIENCE, self.process.kill)
+        watchdog = threading.Timer(TIMEOUT, self.process.kill)
         watchdog.start()
         line = self.process.stdout.readline()
         watchdog.cancel()
@@ -266,12 +267,34 @@ def test_another_process_continues_after_the_host_ends_cleanly(start, tmp_path, 
         first.ask("db.close()")
     else:
         first.process.stdin.close()
-        assert first.process.wait(PATIENCE) == 0
+        assert first.process.wait(TIMEOUT) == 0
     assert second.ask(INCREMENT) == "3"
     assert find_host(pids, tmp_path) == second.process.pid
     second.ask("db.close()")
     with distkv.open(tmp_path) as db:
         assert db["counter"] == b"3"
+
+
+def test_a_forked_child_of_a_dead_host_keeps_neither_the_directory_nor_the_port(start):
+    with socket.create_server(("127.0.0.1", 0)) as unused:
+        listen = f"127.0.0.1:{unused.getsockname()[1]}"
+    first, second = start(), start()
+    opening = OPEN.replace("shared=True", f"shared=True, listen={listen!r}")
+    assert first.ask(opening) == second.ask(opening)
+    assert second.ask(INCREMENT) == "1"
+    child = int(first.ask("__import__('os').fork() or __import__('signal').pause()"))
+    try:
+        first.process.kill()
+        assert second.ask(INCREMENT) == "2"
+    finally:
+        os.kill(child, signal.SIGKILL)
+
+
+def test_a_forked_child_connects_to_its_parent(start):
+    parent = start()
+    cluster = parent.ask(OPEN)
+    child = f"(print({OPEN}, flush=True), __import__('os')._exit(0))"
+    assert parent.ask(f"__import__('os').wait() if __import__('os').fork() else {child}") == cluster
 
 
 def test_concurrent_first_opens_create_one_store(start, tmp_path):

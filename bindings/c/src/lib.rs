@@ -43,6 +43,7 @@ pub mod client;
 pub mod update;
 
 pub mod scan;
+mod shared;
 
 pub mod answers;
 

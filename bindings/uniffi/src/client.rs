@@ -83,6 +83,17 @@ impl ClientHandle {
         Ok(ClientHandle { owns_node: true, ..ClientHandle::over(client, node) })
     }
 
+    /// Opens a store that several processes may open in this way. One of them runs the node.
+    #[uniffi::constructor(default(cancel = None))]
+    pub async fn open_shared(
+        data_dir: String,
+        settings: HashMap<String, String>,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<ClientHandle, CallError> {
+        let open = || store_config(data_dir, settings).map(Client::open_shared);
+        Ok(ClientHandle { client: call(cancel, open).await?, node: None, owns_node: false })
+    }
+
     /// Where it lies, as long as this handle is held: what [`direct`](crate::direct) wants, which reads single keys.
     pub fn address(&self) -> i64 {
         ptr::from_ref(self) as i64

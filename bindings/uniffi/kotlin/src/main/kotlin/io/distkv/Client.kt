@@ -223,7 +223,7 @@ public class Client internal constructor(
         all(awaited { handle.batch(changes.map(Change::toNative), changing(timeout)) }) { it.orThrow() }
 
     /**
-     * All keys that begin with [prefix], or that lie from [start] on and before [end], in the order of their bytes. It is
+     * All keys that begin with [prefix] and that lie from [start] on and before [end], in the order of their bytes. It is
      * read page by page as it is collected, each time anew. Each page of a partition is of one moment of that partition,
      * but for large values, which are read when their turn comes; a key that is there all along comes exactly once.
      *
@@ -461,7 +461,7 @@ public class Client internal constructor(
         Running.remove(this)
     }
 
-    public companion object {
+    public companion object : ClientFactories() {
         private val TIMEOUT = 5.seconds
 
         /**

@@ -1,0 +1,56 @@
+//! Exports for opening one data directory from several processes.
+#![allow(unsafe_code, reason = "exports are `no_mangle`")]
+
+use std::ffi::c_char;
+use std::ptr;
+
+use kvcore::api::{Client, Op, Result};
+
+use crate::client::distkv_client;
+use crate::error::distkv_error;
+use crate::future::distkv_future;
+use crate::handles::Out;
+use crate::options::distkv_options;
+use crate::{bytes, guard, handles};
+
+/// Opens a store that other processes of this machine may open in the same way, and blocks until it serves. One
+/// of them runs the node, and another takes over when that one closes its client or dies. Unless the listen
+/// address is set, the node serves only this OS user. Since API version 7.
+///
+/// @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
+///                 for the call.
+/// @param options  The node's settings, which apply while this process runs it; NULL for the defaults. Read
+///                 during the call only.
+/// @param client   Receives the client, NULL on failure. Free it with distkv_client_free.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as a directory that is open and not shared), DISTKV_UNAVAILABLE
+/// (the host did not answer within the start timeout), or another error of distkv_node_open. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_open_shared(
+    data_dir: *const c_char,
+    options: *const distkv_options,
+    client: *mut *mut distkv_client,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::required(client, "client", ptr::null_mut())?;
+        let opened = guard::wait(|| open(data_dir, options))?;
+        out.set(handles::give(distkv_client::new(opened)?));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_open_shared, with the same arguments. Since API version 7.
+///
+/// @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_open_shared_async(
+    data_dir: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| open(data_dir, options), distkv_client::new)
+}
+
+fn open(data_dir: *const c_char, options: *const distkv_options) -> Result<Op<Client>> {
+    let mut settings = distkv_options::for_client(options);
+    settings.set("data_dir", bytes::path(data_dir, "data_dir")?)?;
+    Ok(settings.open_shared())
+}
