@@ -80,7 +80,8 @@ fn main() -> ExitCode {
 
 /// Has the nodes say what they do, if that is asked for.
 fn listen() {
-    let Ok(filter) = std::env::var("LOG") else { return };
+    // Without a subscriber, nodes print a warning from another thread, and the run would differ from one with logs.
+    let filter = std::env::var("LOG").unwrap_or_else(|_| "off".into());
     let lines = tracing_subscriber::fmt().with_writer(said).with_ansi(false);
     lines.with_timer(Clock).with_env_filter(filter).init();
 }
