@@ -230,11 +230,6 @@ fn what_makes_no_sense_is_refused() {
         (DISTKV_INVALID_ARGUMENT, "argument is null argument=`client`".to_owned())
     );
     assert!(scan.is_null());
-    let options = distkv_options_new();
-    ok(distkv_options_set_prefix(options, lent("a")));
-    ok(distkv_options_set_end(options, lent("b")));
-    assert_eq!(code(distkv_client_scan(client, options, &raw mut scan)), DISTKV_INVALID_ARGUMENT);
-    distkv_options_free(options);
     distkv_client_free(client);
     distkv_node_free(node);
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::Parser;
 use kvcore::api::{Error, Kind, Pair, Result};
 
-pub use crate::bulk::codec::{Format, Record};
+pub use crate::codec::{Format, Record};
 use crate::import::{self, Options, Receiver};
 
 /// What `load` reads from an input before it ends or fails.

@@ -14,6 +14,7 @@
 mod args;
 mod bulk;
 mod child;
+mod codec;
 mod commands;
 mod config;
 #[doc(hidden)]
@@ -23,6 +24,7 @@ mod logging;
 pub mod malloc;
 mod output;
 mod signals;
+mod terminal;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -197,7 +199,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Ok(line) => line.command,
         Err(unclear) => {
             let has_control =
-                |text: &OsString| text.to_string_lossy().contains(output::terminal::is_control);
+                |text: &OsString| text.to_string_lossy().contains(terminal::is_control);
             if unclear.use_stderr() && arguments.iter().any(has_control) {
                 // clap would repeat the argument unescaped.
                 output::report::say(unclear.to_string().trim_end());

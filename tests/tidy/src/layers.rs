@@ -37,7 +37,11 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
             "lifecycle",
         ],
     ),
-    ("examples/standalone/src/", None, &["logging", "args output", "config bulk", "commands"]),
+    (
+        "examples/standalone/src/",
+        None,
+        &["codec terminal", "logging import", "args output", "config bulk fuzzing", "commands"],
+    ),
 ];
 const CORE: &str = "kvcore/src/";
 

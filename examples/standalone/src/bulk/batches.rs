@@ -11,8 +11,8 @@ use kvcore::api::{
 };
 
 use super::checkpoint::Place;
-use super::codec::Record;
 use crate::args::endpoints::{Hearing, PERIOD};
+use crate::codec::Record;
 
 /// Batches under way at once.
 const AT_ONCE: usize = 8;

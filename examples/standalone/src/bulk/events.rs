@@ -3,7 +3,7 @@
 use kvcore::api::{Error, Event, Result};
 use serde::Serialize;
 
-use super::codec::{Format, Object, escape};
+use crate::codec::{Format, Object, escape};
 
 #[derive(Serialize)]
 struct Line {

@@ -7,7 +7,7 @@ use std::path::Path;
 use kvcore::api::{Bytes, Error, Kind, Result};
 
 use super::atomic_file::{Part, begins_with};
-use super::codec::{Format, LINE_BYTES};
+use crate::codec::{Format, LINE_BYTES};
 
 /// The whole lines of a `FILE.part`: what comes behind them may be a piece of one.
 #[derive(Debug, Default, PartialEq)]

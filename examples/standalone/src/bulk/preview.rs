@@ -3,7 +3,7 @@
 use kvcore::api::Result;
 use serde::Serialize;
 
-use super::codec::{Object, Record, escape};
+use crate::codec::{Object, Record, escape};
 use crate::import::{Detected, Receiver};
 use crate::output::report;
 

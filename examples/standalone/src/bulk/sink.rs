@@ -7,8 +7,8 @@ use kvcore::api::Result;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::atomic_file::Part;
-use super::codec::Format;
-use crate::output::terminal;
+use crate::codec::Format;
+use crate::terminal;
 
 /// Takes what comes bit by bit.
 pub enum Sink {

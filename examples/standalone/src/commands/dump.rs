@@ -15,10 +15,10 @@ use crate::args::consistency::Freshness;
 use crate::args::endpoints::{Target, retry};
 use crate::args::path;
 use crate::bulk::atomic_file::Part;
-use crate::bulk::codec::Format;
 use crate::bulk::partial_dump::Beginning;
 use crate::bulk::sink::Sink;
 use crate::bulk::ttls::{self, Reader};
+use crate::codec::Format;
 use crate::output::{progress_bar, report};
 
 #[derive(Args)]

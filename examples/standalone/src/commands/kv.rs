@@ -14,7 +14,7 @@ use crate::args::consistency::{self, Freshness};
 use crate::args::endpoints::Target;
 use crate::args::fence::Fenced;
 use crate::args::ttl;
-use crate::bulk::codec::Object;
+use crate::codec::Object;
 use crate::output::report;
 
 /// What must hold of a key for it to be changed.

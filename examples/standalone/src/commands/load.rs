@@ -14,8 +14,8 @@ use crate::args::endpoints::Target;
 use crate::args::path;
 use crate::bulk::batches::Batches;
 use crate::bulk::checkpoint::{Place, Progress};
-use crate::bulk::codec::Record;
 use crate::bulk::preview::Preview;
+use crate::codec::Record;
 use crate::import::{self, Receiver};
 use crate::output::{progress_bar, report};
 

@@ -9,8 +9,8 @@ use kvcore::api::{Bytes, Result, ScanOptions};
 
 use crate::args::consistency::Freshness;
 use crate::args::endpoints::Target;
-use crate::bulk::codec::Format;
 use crate::bulk::sink::Sink;
+use crate::codec::Format;
 
 #[derive(Args)]
 pub struct Scan {

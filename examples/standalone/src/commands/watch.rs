@@ -12,9 +12,9 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::kv::bytes;
 use crate::args::endpoints::Target;
-use crate::bulk::codec::Format;
 use crate::bulk::events;
 use crate::bulk::sink::{self, Sink};
+use crate::codec::Format;
 use crate::signals::Listener;
 
 /// How often an idle watch checks whether its pipe is closed.

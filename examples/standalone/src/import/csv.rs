@@ -13,7 +13,7 @@ use super::columns::{self, Columns, Hints};
 use super::input::{Input, read_error, too_long};
 use super::options::Options;
 use super::{Output, invalid};
-use crate::bulk::codec::{self, BOM, Record};
+use crate::codec::{self, BOM, Record};
 
 /// The maximum length of a row: quotes in a key or a value are doubled.
 const ROW_BYTES: usize = 2 * (limits::KEY_BYTES + limits::VALUE_BYTES) + 1024;

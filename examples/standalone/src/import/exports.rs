@@ -8,7 +8,7 @@ use serde::de::Visitor;
 use serde::{Deserialize, Deserializer};
 
 use super::Output;
-use crate::bulk::codec::Record;
+use crate::codec::Record;
 
 /// An element of `kvs` in the output of `etcdctl get -w json`, which omits empty and zero fields.
 #[derive(Deserialize)]

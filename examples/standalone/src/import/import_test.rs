@@ -7,7 +7,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::bulk::codec::{Format, LINE_BYTES, Record};
+use crate::codec::{Format, LINE_BYTES, Record};
 use crate::fuzzing::{dump, load};
 
 const USERS: [(&str, &str); 2] = [("user/1", "Ada"), ("user/2", "Bö")];

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, Read};
 use encoding_rs::{Encoding, UTF_8};
 use kvcore::api::{Error, Kind, Result};
 
-use crate::bulk::codec::LINE_BYTES;
+use crate::codec::LINE_BYTES;
 
 /// The limit of lookahead. It holds the longest key in any format.
 pub const PEEK_BYTES: usize = 256 * 1024;

@@ -12,7 +12,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqA
 use super::exports::{ConsulEntry, EtcdEntry, NonZero};
 use super::input::{Input, read_error, too_long};
 use super::{Output, invalid};
-use crate::bulk::codec::{self, BOM, Format, Object};
+use crate::codec::{self, BOM, Format, Object};
 
 /// What a stream consists of. Objects and entries may be inside arrays.
 #[derive(Clone, Copy, PartialEq)]

@@ -26,7 +26,7 @@ use serde::Serialize;
 use self::detect::Layout;
 use self::input::Input;
 pub use self::options::Options;
-use crate::bulk::codec::Record;
+use crate::codec::Record;
 
 /// Takes the results of parsing, in input order.
 pub trait Receiver {

@@ -10,7 +10,7 @@ use super::columns::{self, Columns, Hints};
 use super::input::Input;
 use super::options::{Action, Options};
 use super::{Output, invalid};
-use crate::bulk::codec::{self, BOM, Format, Record};
+use crate::codec::{self, BOM, Format, Record};
 
 /// The lookahead for a file whose first line has a CR or a byte order mark.
 const SAMPLE_LINES: usize = 1000;

@@ -11,7 +11,7 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::output::terminal;
+use crate::terminal;
 
 /// The value of `--log-format`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, ValueEnum)]

@@ -5,4 +5,3 @@ pub mod moves;
 pub mod progress_bar;
 pub mod report;
 pub mod table;
-pub mod terminal;

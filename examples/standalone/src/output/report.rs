@@ -6,7 +6,8 @@ use std::io::Write;
 use kvcore::api::Inspection;
 use kvcore::api::{Error, MemberStatus, Result};
 
-use super::{table, terminal};
+use super::table;
+use crate::terminal;
 
 /// Writes a result to stdout, now. On a terminal, control characters other than tabs and newlines are escaped.
 ///

@@ -6,7 +6,7 @@ use bytesize::ByteSize;
 use console::{Alignment, Term, measure_text_width, pad_str, truncate_str};
 use kvcore::api::Result;
 
-use super::terminal;
+use crate::terminal;
 
 /// What a text without a terminal is made for.
 const COLUMNS: usize = 80;

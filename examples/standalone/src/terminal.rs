@@ -54,7 +54,7 @@ mod tests {
     use kvcore::api::Pair;
 
     use super::*;
-    use crate::bulk::codec::Format;
+    use crate::codec::Format;
 
     #[test]
     fn control_characters_are_escaped_without_changing_the_data() {
