@@ -188,8 +188,9 @@ static void scans(const distkv::client &client)
     CHECK(all.size() == 3000 && all.front().first == "page/10000" && all.back().first == "page/12999");
     CHECK(std::is_sorted(all.begin(), all.end(), [](auto &a, auto &b) { return a.first < b.first; }));
 
-    options.start = "page/";
-    CHECK(client.scan(options).error().code() == distkv::errc::invalid_argument);
+    options.start = "page/12998";
+    scan = client.scan(options).value();
+    CHECK(std::vector<distkv::scan::pair>(scan.begin(), scan.end()).size() == 2);
 }
 
 static void administration(const distkv::node &node, const distkv::client &client)
