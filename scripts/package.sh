@@ -16,7 +16,11 @@ export PATH=$PWD/.venv/bin:$PATH
 toolchain=$cache/zig-$(python -m ziglang version)-glibc-$glibc
 mkdir -p "$toolchain"
 for tool in cc c++; do
-    printf '#!/bin/sh\nexec cargo-zigbuild zig %s -- -target %s -g0 "$@"\n' "$tool" "$arch-linux-gnu.$glibc" >"$toolchain/$tool"
+    cat >"$toolchain/$tool" <<END
+#!/usr/bin/env bash
+# Zig's linker has no --icf.
+exec cargo-zigbuild zig $tool -- -target $arch-linux-gnu.$glibc -g0 "\${@/#-Wl,--icf=*/-g0}"
+END
     chmod +x "$toolchain/$tool"
 done
 rocksdb=$(DISTKV_ZIG=$toolchain scripts/rocksdb.sh)

@@ -58,7 +58,8 @@ if [ ! -f "$compiled/lib/librocksdb.a" ]; then
     # Apart from the machine's other headers, which belong to its own glibc.
     cp "$(pkg-config --variable=includedir liblz4)"/lz4*.h "$build/lz4/"
     cmake -S "$source/rocksdb" -B "$build" -G Ninja \
-        -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_COMPILER="$cc" -DCMAKE_CXX_COMPILER="$cxx" -Dlz4_INCLUDE_DIRS="$build/lz4" \
+        -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_COMPILER="$cc" -DCMAKE_CXX_COMPILER="$cxx" \
+        -Dlz4_INCLUDE_DIRS="$build/lz4" -Dlz4_LIBRARIES="$(pkg-config --variable=libdir liblz4)/liblz4.a" \
         -DWITH_GFLAGS=OFF -DWITH_LIBURING=OFF -DWITH_TESTS=OFF -DWITH_ALL_TESTS=OFF -DWITH_TOOLS=OFF \
         -DWITH_CORE_TOOLS=OFF -DWITH_BENCHMARK_TOOLS=OFF -DWITH_TRACE_TOOLS=OFF \
         -DROCKSDB_BUILD_SHARED=OFF -DWITH_LZ4=ON -DPORTABLE="$portable" -DFAIL_ON_WARNINGS=OFF \
