@@ -75,8 +75,8 @@ fn a_tilde_is_the_home_directory_in_every_path() {
     fs::write(home.join("node.toml"), config).unwrap();
     let (flags, variables) = (["--config=~/node.toml".into()], vec![("HOME", home.into())]);
     let mut node = Process::spawn("node", binary(), &flags, variables, &home.join("node.log"));
-    let patience = Duration::from_secs(60);
-    node.wait_ready(patience).unwrap();
+    let timeout = Duration::from_secs(60);
+    node.wait_ready(timeout).unwrap();
 
     let connection = format!("--endpoints=https://{address} --timeout=30s");
     let root = |line: &str| run_at_home(home, &format!("{connection} --tls-dir ~/root {line}"));
@@ -89,7 +89,7 @@ fn a_tilde_is_the_home_directory_in_every_path() {
     assert_eq!(run_at_home(home, &get), "1\n");
     root("backup ~/backup");
     node.signal("TERM");
-    node.wait_exit(patience);
+    node.wait_exit(timeout);
 
     for line in [
         "verify ~/store",
