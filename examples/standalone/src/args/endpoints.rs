@@ -24,7 +24,7 @@ pub struct Target {
     )]
     endpoints: String,
     /// Timeout of the command, such as 5 or 250ms; applies per request if the command waits, watches or processes many keys
-    #[arg(long, value_name = "SECONDS", default_value = "5")]
+    #[arg(long, value_name = "DURATION", default_value = "5")]
     timeout: Seconds,
     #[command(flatten)]
     credentials: Credentials,

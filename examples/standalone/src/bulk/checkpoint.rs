@@ -5,10 +5,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crc32c::crc32c_append;
 use kvcore::api::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 
 use super::atomic_file::{Part, begins_with, beside};
+use crate::codec::Record;
 
 /// How often it is written down.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -22,6 +24,27 @@ pub struct Place {
     /// Records up to here.
     #[serde(rename = "lines")]
     pub records: u64,
+    /// CRC-32C of the records up to here. A checkpoint may lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<u32>,
+}
+
+impl Place {
+    /// The place after the next record, which ends at `offset`.
+    pub fn after(self, record: &Record, offset: u64) -> Place {
+        // The lengths distinguish records that differ only in where the key ends. No TTL is zero.
+        let ttl = record.ttl.map_or(0, |ttl| ttl.as_millis());
+        let header = [record.key.len() as u128, record.value.len() as u128, ttl];
+        let header = header.map(u128::to_le_bytes);
+        let parts: [&[u8]; 3] = [header.as_flattened(), &record.key, &record.value];
+        let checksum = parts.into_iter().fold(self.checksum.unwrap_or(0), crc32c_append);
+        Place { offset, records: self.records + 1, checksum: Some(checksum) }
+    }
+
+    /// Whether the input up to here is what `checkpoint` describes.
+    pub fn matches(self, checkpoint: Place) -> bool {
+        self == Place { checksum: checkpoint.checksum.or(self.checksum), ..checkpoint }
+    }
 }
 
 /// `FILE.progress`: the place in FILE up to which every line is acknowledged.
@@ -122,7 +145,8 @@ mod tests {
         assert_eq!(read(), Place::default());
         progress.note(Place::default()).unwrap();
         assert!(!dir.path().join("file.progress").exists(), "nothing is worth no file");
-        let (one, other) = (Place { offset: 9, records: 1 }, Place { offset: 20, records: 2 });
+        let one = Place::default().after(&Record::new("a", "1"), 9);
+        let other = one.after(&Record::new("b", "2"), 20);
         progress.note(one).unwrap();
         assert_eq!(read(), one);
         progress.save(other).unwrap();
@@ -130,6 +154,30 @@ mod tests {
         progress.remove().unwrap();
         progress.remove().unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn an_edit_of_the_same_length_does_not_match() {
+        let place =
+            |first: Record| Place::default().after(&first, 5).after(&Record::new("z", "9"), 9);
+        let checkpoint = place(Record::new("ab", "1"));
+        assert!(place(Record::new("ab", "1")).matches(checkpoint));
+        let expiring = Record { ttl: Some(Duration::from_secs(1)), ..Record::new("ab", "1") };
+        for edited in
+            [Record::new("ab", "2"), Record::new("ac", "1"), Record::new("a", "b1"), expiring]
+        {
+            assert!(!place(edited).matches(checkpoint));
+        }
+    }
+
+    #[test]
+    fn a_checkpoint_without_a_checksum_is_compared_by_position() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("file.progress"), "{\"offset\":4,\"lines\":1}\n").unwrap();
+        let checkpoint = Progress::of(&dir.path().join("file")).read().unwrap();
+        let place = |offset| Place::default().after(&Record::new("a", "1"), offset);
+        assert!(place(4).matches(checkpoint));
+        assert!(!place(5).matches(checkpoint));
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::output::report;
 #[derive(Args)]
 pub struct Check {
     /// Repeat the check until it passes, for at most this long [default: 300]
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300", value_parser = parse_wait)]
+    #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "300", value_parser = parse_wait)]
     wait: Option<Seconds>,
     /// Print a JSON object: ok, problems
     #[arg(long)]

@@ -37,7 +37,7 @@ pub struct Put {
     #[arg(long, conflicts_with = "if_revision")]
     if_absent: bool,
     /// Delete the key after this long, such as 30 or 2h [default: never; removes an earlier TTL]
-    #[arg(long, value_name = "SECONDS", value_parser = ttl::parse, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DURATION", value_parser = ttl::parse, allow_hyphen_values = true)]
     ttl: Option<Duration>,
     #[command(flatten)]
     fenced: Fenced,

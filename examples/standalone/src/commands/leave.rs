@@ -22,7 +22,7 @@ pub struct Leave {
     #[arg(long)]
     no_wait: bool,
     /// How long to wait; the node continues to leave after a timeout or Ctrl-C [default: no limit]
-    #[arg(long, value_name = "SECONDS", conflicts_with = "no_wait")]
+    #[arg(long, value_name = "DURATION", conflicts_with = "no_wait")]
     wait: Option<Seconds>,
     /// Print a JSON object: node, left
     #[arg(long)]

@@ -84,7 +84,7 @@ impl Load {
             batch_records: self.batch.into(),
             progress,
             start,
-            records: 0,
+            parsed: Place::default(),
             write_failed: false,
             bar: &bar,
         };
@@ -92,7 +92,7 @@ impl Load {
         {
             Err(error) if loader.write_failed => Err(error),
             Err(error) => loader.finish().and(Err(self.with_file(error))),
-            Ok(_) if loader.records < start.records => Err(self.with_file(mismatch(start))),
+            Ok(_) if loader.parsed.records < start.records => Err(self.with_file(mismatch(start))),
             Ok(_) => loader.finish(),
         };
         bar.finish_and_clear();
@@ -104,7 +104,8 @@ impl Load {
             }
         }
         loaded?;
-        let loaded = Loaded { loaded: loader.records - start.records, before: start.records };
+        let loaded =
+            Loaded { loaded: loader.parsed.records - start.records, before: start.records };
         if self.json { report::json(&loaded) } else { Ok(loaded.draw()) }
     }
 
@@ -184,8 +185,8 @@ struct Loader<'a> {
     batch_records: usize,
     progress: Option<Progress>,
     start: Place,
-    /// Records parsed, including those up to `start`.
-    records: u64,
+    /// The end of the last record parsed, which may be before `start`.
+    parsed: Place,
     write_failed: bool,
     bar: &'a ProgressBar,
 }
@@ -208,12 +209,12 @@ impl Loader<'_> {
 
 impl Receiver for Loader<'_> {
     fn record(&mut self, record: Record, offset: u64) -> Result<()> {
-        self.records += 1;
-        if self.records == self.start.records && offset != self.start.offset {
+        self.parsed = self.parsed.after(&record, offset);
+        if self.parsed.records == self.start.records && !self.parsed.matches(self.start) {
             return Err(mismatch(self.start));
         }
-        if self.records > self.start.records {
-            self.batch.add(record, Place { offset, records: self.records });
+        if self.parsed.records > self.start.records {
+            self.batch.add(record, self.parsed);
         }
         if self.batch.is_full(self.batch_records) {
             self.send().inspect_err(|_| self.write_failed = true)?;
@@ -270,7 +271,7 @@ mod tests {
         let path = dir.path().join("file");
         let path = path.to_str().unwrap();
         fs::write(path, "a\t1\nb\t2\n").unwrap();
-        let place = Place { offset: 4, records: 1 };
+        let place = Place::default().after(&Record::new("a", "1"), 4);
         Progress::of(Path::new(path)).save(place).unwrap();
         let start = |line: &[&str]| load(line).unwrap().checkpoint().unwrap().1;
         assert_eq!(start(&["--resume", path]), place);

@@ -26,10 +26,10 @@ pub struct Lock {
     /// The name of the lock
     name: OsString,
     /// Time after which the lock expires if this process stops renewing it; at least 100ms
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = ttl::parse, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = ttl::parse, allow_hyphen_values = true)]
     ttl: Duration,
     /// Fail if the lock is not acquired within this time [default: no limit]
-    #[arg(long, value_name = "SECONDS", allow_negative_numbers = true)]
+    #[arg(long, value_name = "DURATION", allow_negative_numbers = true)]
     wait: Option<Seconds>,
     /// Fail at once if the lock is held
     #[arg(long = "try", conflicts_with = "wait")]

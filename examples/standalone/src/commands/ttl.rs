@@ -17,7 +17,7 @@ use crate::output::report;
 pub struct Ttl {
     key: OsString,
     /// Delete the key this long from now, such as 30 or 2h
-    #[arg(long, value_name = "SECONDS", value_parser = ttl::parse, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DURATION", value_parser = ttl::parse, allow_hyphen_values = true)]
     set: Option<Duration>,
     /// Remove the TTL, so that the key never expires
     #[arg(long, conflicts_with = "set")]

@@ -24,7 +24,7 @@ pub struct Tune {
     move_rate: Option<ByteSize>,
     /// How long a node may be unreachable before its replicas are rebuilt on other nodes, 1 to 86400; initially
     /// 300
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "DURATION")]
     dead_node_timeout: Option<Seconds>,
     /// Declare no node dead if at least this fraction is unreachable at once, 0.001 to 1.001; initially 0.5, and
     /// 1.001 disables the check

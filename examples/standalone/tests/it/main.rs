@@ -19,3 +19,13 @@ fn a_dry_run_shortens_long_values_and_leaves_a_checkpoint_alone() {
     assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
     assert_eq!(fs::read_to_string(&progress).unwrap(), checkpoint);
 }
+
+#[test]
+fn the_help_calls_a_time_a_duration() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_distkv"));
+    let help =
+        String::from_utf8(command.args(["lock", "--help"]).output().unwrap().stdout).unwrap();
+    for flag in ["--timeout", "--ttl", "--wait"] {
+        assert!(help.contains(&format!("{flag} <DURATION>")), "{help}");
+    }
+}
