@@ -63,7 +63,7 @@ class MappingMethods:
                 return first, value
 
     async def setdefault(self, key: _Bytes, default: _Bytes = b"") -> bytes:
-        """Atomically sets a key to `default` if it is absent, and returns its value."""
+        """Atomically sets a key to `default` (the empty value unless given) if it is absent, and returns its value."""
         name, initial = to_bytes("key", key), to_bytes("default", default)
         while (value := await self._client.get(name)) is None:
             try:

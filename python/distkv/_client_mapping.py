@@ -60,7 +60,7 @@ class _Methods:
         return Map(self).popitem()
 
     def setdefault(self: Any, key: _Bytes, default: _Bytes = b"") -> bytes:
-        """Atomically sets a key to `default` if it is absent, and returns its value."""
+        """Atomically sets a key to `default` (the empty value unless given) if it is absent, and returns its value."""
         return Map(self).setdefault(key, default)
 
     def clear(self: Any) -> None:
@@ -83,7 +83,9 @@ class _Methods:
             b'3'
 
         `update(other, **keywords)` writes a mapping or pairs of any number, as `dict.update` does. It is not
-        atomic, and `timeout` applies to each request. The keywords `key`, `change` and `timeout` are never keys.
+        atomic, and `timeout` applies to each request. The keywords `key`, `change` and `timeout` are never keys,
+        and the options of `put` (`ttl`, `lease`, `fence`, `if_revision`, `if_absent`) raise TypeError. To write a key
+        with such a name, pass it in `other`.
 
             >>> db.update({"a": "1"}, b="2")
             >>> db["a"], db["b"]
@@ -91,7 +93,7 @@ class _Methods:
         """
         if _update.is_read_modify_write(key, change, keywords):
             return self._update_key(key, change, timeout=timeout)
-        for batch in _update.batches(key, keywords):
+        for batch in _update.batches(key, keywords, timeout):
             self.put_many(batch, timeout=timeout)
         return None
 

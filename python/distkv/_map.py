@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import ItemsView, Iterator, KeysView, MutableMapping, ValuesView
-from typing import TYPE_CHECKING, Any, TypeAlias
+from collections.abc import ItemsView, Iterable, Iterator, KeysView, MutableMapping, Set, ValuesView
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
-from ._errors import ConflictError
+from ._errors import ConflictError, InvalidArgumentError, TooLargeError
 from ._native import Client, to_bytes
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
 
     _Bytes: TypeAlias = Buffer | str
+
+_T = TypeVar("_T")
 
 
 class Map(MutableMapping[bytes, bytes]):
@@ -56,7 +58,10 @@ class Map(MutableMapping[bytes, bytes]):
             raise KeyError(key)
 
     def __contains__(self, key: object) -> bool:
-        return self._client.get(self._key(key), copy=False) is not None
+        try:
+            return self._key(key) in self._client
+        except UnicodeEncodeError:
+            return False
 
     def __iter__(self) -> Iterator[bytes]:
         for key in self._client.scan(prefix=self._prefix, keys_only=True):
@@ -96,7 +101,7 @@ class Map(MutableMapping[bytes, bytes]):
         return _Items(self)
 
     def setdefault(self, key: _Bytes, default: _Bytes = b"") -> bytes:
-        """The value of a key, after it was set to `default` if there was none."""
+        """The value of a key, after it was set to `default` (the empty value unless given) if there was none."""
         name, made = self._key(key), to_bytes("default", default)
         while (value := self._client.get(name)) is None:
             try:
@@ -136,13 +141,66 @@ class Map(MutableMapping[bytes, bytes]):
         self._client.delete_prefix(self._prefix, allow_all=True)
 
 
-class _Keys(KeysView[bytes]):
+def _encoded(given: object) -> object:
+    """Converts text or a buffer to bytes. Anything else is unchanged."""
+    try:
+        return to_bytes("element", given)
+    except (TypeError, UnicodeEncodeError):
+        return given
+
+
+class _SetView(Set[_T]):
+    """Set operations in which text counts as its UTF-8 bytes.
+
+    `&`, `isdisjoint` and `other - view` are inherited: they test each element of the other operand with `in`.
+    """
+
+    _element = staticmethod(_encoded)
+
+    def _operand(self, other: Any, kind: type = Iterable) -> Any:
+        # An operand that is not of `kind` is left for the inherited method to refuse.
+        if isinstance(other, _SetView) or not isinstance(other, kind):
+            return other
+        return set(map(self._element, cast(Iterable[object], other)))
+
+    def __sub__(self, other: Iterable[Any]) -> Set[_T]:
+        return super().__sub__(self._operand(other))
+
+    def __or__(self, other: Iterable[Any]) -> Set[Any]:
+        return super().__or__(self._operand(other))
+
+    def __xor__(self, other: Iterable[Any]) -> Set[Any]:
+        return super().__xor__(self._operand(other))
+
+    __ror__ = __or__
+    __rxor__ = __xor__
+
+    def __eq__(self, other: object) -> bool:
+        return super().__eq__(self._operand(other, Set))
+
+    def __le__(self, other: Set[Any]) -> bool:
+        return super().__le__(self._operand(other, Set))
+
+    def __lt__(self, other: Set[Any]) -> bool:
+        return super().__lt__(self._operand(other, Set))
+
+    def __ge__(self, other: Set[Any]) -> bool:
+        return super().__ge__(self._operand(other, Set))
+
+    def __gt__(self, other: Set[Any]) -> bool:
+        return super().__gt__(self._operand(other, Set))
+
+
+class _Keys(_SetView[bytes], KeysView[bytes]):  # type: ignore[misc]  # the stubs of KeysView return `set`
     """The keys, in either direction."""
 
     _mapping: Map
 
     def __reversed__(self) -> Iterator[bytes]:
         return reversed(self._mapping)
+
+    def __repr__(self) -> str:
+        return f"{self._mapping!r}.keys()"
 
 
 class _Values(ValuesView[bytes]):
@@ -157,16 +215,36 @@ class _Values(ValuesView[bytes]):
         return (value for _, value in self._mapping._pairs(reverse=True))
 
     def __contains__(self, value: object) -> bool:
-        return any(value == other for other in self)
+        wanted = _encoded(value)
+        return any(wanted == other for other in self)
+
+    def __repr__(self) -> str:
+        return f"{self._mapping!r}.values()"
 
 
-class _Items(ItemsView[bytes, bytes]):
+class _Items(_SetView[tuple[bytes, bytes]], ItemsView[bytes, bytes]):  # type: ignore[misc]  # as for _Keys
     """Keys with their values, out of one scan rather than a call for each."""
 
     _mapping: Map
+
+    @staticmethod
+    def _element(given: object) -> object:
+        return tuple(map(_encoded, given)) if isinstance(given, tuple | list) else given
 
     def __iter__(self) -> Iterator[tuple[bytes, bytes]]:
         return self._mapping._pairs()
 
     def __reversed__(self) -> Iterator[tuple[bytes, bytes]]:
         return self._mapping._pairs(reverse=True)
+
+    def __contains__(self, item: object) -> bool:
+        match item:
+            case (key, value):
+                try:
+                    return self._mapping[cast("_Bytes", key)] == _encoded(value)
+                except (KeyError, InvalidArgumentError, TooLargeError, UnicodeEncodeError):
+                    return False
+        return False
+
+    def __repr__(self) -> str:
+        return f"{self._mapping!r}.items()"

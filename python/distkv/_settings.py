@@ -62,5 +62,5 @@ def describe(node_class: Any, table: Sequence[tuple[str, str]]) -> None:
     data_dir = Parameter("data_dir", Parameter.POSITIONAL_OR_KEYWORD, default=None)
     node_class.__signature__ = Signature([data_dir, *keywords])
     lines = (textwrap.fill(f"{name}: {text}", 100, subsequent_indent="    ") for name, text in table)
-    note = 'A size is an integer or text such as "64MiB". A duration is a number of seconds or a timedelta.'
+    note = 'A size is an integer or text such as "64MiB". A duration is seconds, a timedelta or text such as "5s".'
     node_class.__doc__ = "\n".join([node_class.__doc__ or "", "", *lines, "", note])

@@ -6,6 +6,6 @@ from os import PathLike
 from typing import TypeAlias
 
 Addresses: TypeAlias = str | Iterable[str]
-Duration: TypeAlias = float | timedelta
+Duration: TypeAlias = float | timedelta | str
 FilePath: TypeAlias = str | bytes | PathLike[str] | PathLike[bytes]
 Size: TypeAlias = int | str

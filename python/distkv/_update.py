@@ -4,11 +4,15 @@ from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import Any
 
-from ._native import to_bytes
+from ._native import timeout_seconds, to_bytes
+from ._types import Duration
 
 # Well below the limits of `put_many`, which leaves room for one more value of the largest size.
 _BATCH_KEYS = 1000
 _BATCH_BYTES = 4 << 20
+
+# Refused as keywords, since a caller who passes one expects the option and not a key of that name.
+_PUT_OPTIONS = frozenset({"ttl", "lease", "fence", "if_revision", "if_absent"})
 
 MISSING: Any = object()
 
@@ -26,11 +30,17 @@ def is_read_modify_write(key: object, change: object, keywords: Mapping[str, obj
     return True
 
 
-def batches(other: Any, keywords: Mapping[str, object]) -> Iterator[list[tuple[bytes, bytes]]]:
-    """Splits what `dict.update` accepts into arguments for `put_many`."""
+def batches(
+    other: Any, keywords: Mapping[str, object], timeout: Duration | None
+) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Splits what `dict.update` accepts into arguments for `put_many`. Checks the keywords before the first."""
+    if timeout is not None and other is MISSING and not keywords:
+        raise TypeError(f"update() has nothing to write: 'timeout' is an option; {_as_key('timeout')}")
+    timeout_seconds(timeout)
+    named = [_keyword_pair(name, value) for name, value in keywords.items()]
     batch: list[tuple[bytes, bytes]] = []
     size = 0
-    for given_key, given_value in chain(_pairs(other), keywords.items()):
+    for given_key, given_value in chain(_pairs(other), named):
         key, value = to_bytes("key", given_key), to_bytes("value", given_value)
         batch.append((key, value))
         size += len(key) + len(value)
@@ -39,6 +49,16 @@ def batches(other: Any, keywords: Mapping[str, object]) -> Iterator[list[tuple[b
             batch, size = [], 0
     if batch:
         yield batch
+
+
+def _keyword_pair(name: str, value: object) -> tuple[str, bytes]:
+    if name in _PUT_OPTIONS:
+        raise TypeError(f"update() does not take {name!r}, which is an option of put(); {_as_key(name)}")
+    return name, to_bytes(f"keyword {name!r}: value", value)
+
+
+def _as_key(name: str) -> str:
+    return f"to write a key of that name, use update({{{name!r}: value}})"
 
 
 def _pairs(other: Any) -> Iterator[Any]:

@@ -235,7 +235,7 @@ class Client(
         """`update(key, change)` is an atomic read-modify-write, and `update(other)` writes a mapping or pairs; see
         `distkv.Client.update`. `change` may be a coroutine function."""
         if not _update.is_read_modify_write(key, change, keywords):
-            for batch in _update.batches(key, keywords):
+            for batch in _update.batches(key, keywords, timeout):
                 await self._client.put_many(batch, timeout=timeout)
             return None
         if not callable(change):
@@ -443,7 +443,7 @@ def connect(endpoints: Addresses, *, timeout: Duration = 5.0, **settings: Unpack
     """Connects to a cluster through any of its members: `await` it, or use it with `async with`.
 
     endpoints: `HOST:PORT` of members, as a list or separated by commas.
-    timeout: seconds or a timedelta, for connecting and for each call without its own.
+    timeout: seconds, a timedelta or text such as "5s", for connecting and for each call without its own.
     """
     return _Opening(lambda awaited: awaited.connect(endpoints, timeout, **settings))
 

@@ -140,7 +140,7 @@ impl Client {
 
     /// Changes how eagerly the cluster moves replicas and what it takes for dead, as far as it is told;
     /// what it is then. `Tuning` says what each means. `move_rate` is an integer or a size such as "64MiB",
-    /// and `dead_node_timeout` is in seconds or a timedelta.
+    /// and `dead_node_timeout` is seconds, a timedelta or text such as "5m".
     ///
     ///     >>> db.tune(moves_per_node=2).moves_per_node
     ///     2

@@ -2,10 +2,12 @@
 //!
 //! Their `TypeError` names the argument in its message. pyo3 does so only in a note, which `str(error)` omits.
 
+use kvcore::api::{Error, Kind};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 
 use crate::convert;
+use crate::errors::exception;
 
 /// Adds an argument's name to a `TypeError`. Other errors are unchanged.
 pub fn named(py: Python<'_>, name: &str, error: PyErr) -> PyErr {
@@ -81,6 +83,11 @@ pub fn move_rate(given: &Bound<'_, PyAny>) -> PyResult<Option<i64>> {
 pub fn endpoints(given: &Bound<'_, PyAny>) -> PyResult<String> {
     let addresses =
         convert::addresses(given).map_err(|error| named(given.py(), "endpoints", error))?;
+    if addresses.iter().all(|address| address.trim().is_empty()) {
+        let message = "address does not parse: `endpoints` is empty; pass the HOST:PORT of at least one \
+                       node, such as \"127.0.0.1:7400\", or use open() for a store in this process";
+        return Err(exception(given.py(), &Error::new(Kind::InvalidArgument, message)));
+    }
     Ok(addresses.join(","))
 }
 

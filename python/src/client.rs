@@ -23,7 +23,8 @@ use crate::wait::wait;
 /// number at once.
 ///
 /// Keys have 1 byte to 16 KiB, values up to 8 MiB; both are bytes, any other buffer, or str, which is taken
-/// as UTF-8. `timeout` is in seconds or a timedelta; None: what the client was made with, 5 s by default.
+/// as UTF-8. `timeout` is seconds, a timedelta or text such as "250ms";
+/// None: what the client was made with, 5 s by default.
 ///
 /// It is a `MutableMapping` of the whole store, and `distkv.Map` is one of a prefix. Unlike a dict, a client is
 /// always true, is hashable, and equals no other client.
@@ -105,7 +106,7 @@ impl Client {
     /// none, and with `if_absent` only if it is absent; else `ConflictError`, whose `revision` is the one that
     /// it has.
     ///
-    /// ttl: seconds or a timedelta after which the key is deleted.
+    /// ttl: seconds, a timedelta or text such as "5m", after which the key is deleted.
     /// lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended. A put with
     ///     neither `ttl` nor `lease` makes the key permanent.
     /// fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Error, Kind, Prefer};
+use kvcore::api::{Bytes, CallOptions, Consistency, Entry, Error, Kind, Prefer, parse_duration};
 use kvcore::api::{Setting, SettingScope, SettingType, SettingValue};
 use pyo3::exceptions::PyTypeError;
 use pyo3::intern;
@@ -60,21 +60,38 @@ pub fn text(what: &str, given: &Bound<'_, PyAny>) -> PyResult<String> {
     wrong_type(&format!("{what} must be str"), given)
 }
 
-/// The seconds of a number or a `timedelta`. The range is not checked.
+/// The seconds of a number, a `timedelta` or text with a unit, such as `250ms`. The range is not checked.
 ///
 /// # Errors
-/// `TypeError` for another type.
+/// `TypeError` for anything else, including a number as text.
 pub fn duration(given: &Bound<'_, PyAny>) -> PyResult<f64> {
     let py = given.py();
+    if let Ok(text) = given.cast::<PyString>() {
+        let text = text.to_string_lossy();
+        return match parse_duration(&text) {
+            Some(duration) if text.parse::<f64>().is_err() => Ok(duration.as_secs_f64()),
+            _ => not_a_duration("must be", given),
+        };
+    }
     match given.extract::<f64>() {
         Err(error) if error.is_instance_of::<PyTypeError>(py) => guard(py, || {
             if !given.is_instance_of::<PyDelta>() {
-                return wrong_type("must be a number of seconds or a timedelta", given);
+                return not_a_duration("must be", given);
             }
             given.call_method0(intern!(py, "total_seconds"))?.extract()
         }),
         seconds => seconds,
     }
+}
+
+/// A `TypeError` that begins with `lead` and lists the forms of a duration.
+pub fn not_a_duration<T>(lead: &str, given: &Bound<'_, PyAny>) -> PyResult<T> {
+    let expected =
+        format!("{lead} a number of seconds or a timedelta, or text with a unit such as '5s'");
+    if given.is_instance_of::<PyString>() {
+        return Err(PyTypeError::new_err(format!("{expected}, not {}", given.repr()?)));
+    }
+    wrong_type(&expected, given)
 }
 
 /// A number of bytes, given as an integer or as text such as `64MiB`.

@@ -19,7 +19,7 @@ use crate::lock::Lock;
 /// The TTL of a lease or lock if none is given.
 pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
-/// Converts a TTL given in seconds or as a `timedelta`.
+/// Converts a TTL given in any form of [`convert::duration`].
 ///
 /// # Errors
 /// `TypeError` for another type; `InvalidArgument` if it is not positive or too long.
@@ -30,7 +30,7 @@ pub fn ttl(given: &Bound<'_, PyAny>) -> PyResult<Duration> {
             raise(py, api::ttl_from_seconds(seconds))
         }
         Err(error) if !error.is_instance_of::<PyTypeError>(py) => Err(error),
-        _ => wrong_type("ttl must be a number of seconds or a timedelta", given),
+        _ => convert::not_a_duration("ttl must be", given),
     }
 }
 
@@ -137,7 +137,8 @@ impl Client {
         })
     }
 
-    /// Gives a key a new TTL, in seconds or as a timedelta; None removes its TTL. Returns whether the key
+    /// Gives a key a new TTL, in seconds, as a timedelta or as text such as "5s"; None removes its TTL.
+    /// Returns whether the key
     /// exists. The value and revision do not change, and watches get no event.
     ///
     ///     >>> revision = db.put("session/7", "ada", ttl=300)

@@ -126,7 +126,7 @@ pub fn exit<R: Resource, T: Send + 'static>(
 impl Client {
     /// Creates a `Lease`. Its keys are deleted when it is revoked, or `ttl` after its last renewal.
     ///
-    /// ttl: seconds or a timedelta, at least 0.1 seconds.
+    /// ttl: seconds, a timedelta or text such as "5s"; at least 0.1 seconds.
     ///
     ///     >>> with db.lease(ttl=10) as lease:
     ///     ...     revision = db.put("workers/a", "10.0.0.1:80", lease=lease)

@@ -122,7 +122,7 @@ impl Lock {
 impl Client {
     /// Waits for a lock and returns it as a `Lock`. Locks are not reentrant.
     ///
-    /// ttl: how long the lock outlasts a holder that has crashed; seconds or a timedelta, at least 0.1 seconds.
+    /// ttl: how long the lock outlasts a holder that has crashed; a duration as for `put`, at least 0.1 seconds.
     /// timeout: seconds to wait, then ConflictError. None: no limit.
     ///
     ///     >>> with db.lock("reindex", ttl=10) as lock:

@@ -1,9 +1,12 @@
 //! `distkv.Client` as a mapping from keys to values. `distkv._client_mapping` adds the other methods.
 
-use pyo3::exceptions::PyKeyError;
+use kvcore::api::{self, Entry, Limits, Op};
+use pyo3::exceptions::{PyKeyError, PyUnicodeEncodeError};
 use pyo3::prelude::*;
 
-use crate::client::Client;
+use crate::client::{Client, number};
+use crate::convert;
+use crate::errors::guard;
 use crate::scan::Scan;
 
 #[pymethods]
@@ -33,8 +36,22 @@ impl Client {
         }
     }
 
+    /// A key that cannot be stored is absent.
     fn __contains__<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<bool> {
-        Ok(!self.get(py, key, None, "linearizable", "leader", true, None)?.is_none())
+        guard(py, || {
+            let key = match convert::bytes("key", key) {
+                Err(error) if error.is_instance_of::<PyUnicodeEncodeError>(py) => return Ok(false),
+                key => key?,
+            };
+            let options = convert::reading(py, None, "linearizable", "leader")?;
+            let possible = Limits::default().check_key(&key).is_ok();
+            let start = move |client: &api::Client| match possible {
+                true => client.get(key, options),
+                false => Op::ready(Ok(None)),
+            };
+            let show = |py: Python<'_>, entry: Option<Entry>| number(py, entry.is_some());
+            self.call(py, start, show)?.is_truthy()
+        })
     }
 
     /// The keys, in the order of their bytes.

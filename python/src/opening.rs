@@ -19,7 +19,7 @@ use crate::wait::wait;
 /// Connects to a cluster through any of its members; the client finds the others itself.
 ///
 /// endpoints: `HOST:PORT` of members, as a list or separated by commas.
-/// timeout: seconds or a timedelta, for connecting and for each call without its own.
+/// timeout: seconds, a timedelta or text such as "5s", for connecting and for each call without its own.
 /// tls_dir: a directory with `ca.crt`, `tls.crt` and `tls.key`; enables TLS.
 /// tls_ca, tls_cert, tls_key: the same files, one by one.
 /// token: a user's token, in place of a certificate; needs TLS.
@@ -44,7 +44,7 @@ pub fn connect(
 
 /// Opens a store in a directory: a node of its own in this process, and a client over it. Closing the
 /// client stops the node. Takes the same keywords as `Node`. Unless `listen` is given, its loopback
-/// port serves only processes of the same OS user.
+/// port serves only processes of the same OS user. There is no `timeout` keyword: pass one to each call.
 ///
 /// shared: let several processes open the directory, each with `shared=True`. One runs the node, and
 ///     another takes over when it ends.

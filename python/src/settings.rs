@@ -19,6 +19,10 @@ type Keywords<'a, 'py> = Option<&'a Bound<'py, PyDict>>;
 /// Keywords that reject `None`. For all others it selects the default.
 const NOT_OPTIONAL: [&str; 5] = ["listen", "join", "bootstrap", "weight", "start_timeout"];
 
+/// The hint for a `timeout` given to `Node` or `open`.
+const NO_DEFAULT_TIMEOUT: &str = "only connect() sets a default timeout for calls: pass timeout= to each \
+                                  call, or start_timeout= to limit the start of the node";
+
 /// The name and help text of each setting in `scope`.
 pub fn table(scope: SettingScope) -> Vec<(&'static str, String)> {
     Setting::all(scope)
@@ -81,8 +85,12 @@ fn parse(
         let name: String = name.extract()?;
         let Some(setting) = rows().find(|row| row.name == name) else {
             let known = rows().map(|row| row.name).collect::<Vec<_>>().join(", ");
+            let hint = match name.as_str() {
+                "timeout" => NO_DEFAULT_TIMEOUT.to_owned(),
+                _ => format!("known settings: {known}"),
+            };
             return Err(PyTypeError::new_err(format!(
-                "{function}() got an unexpected keyword argument '{name}'; known settings: {known}"
+                "{function}() got an unexpected keyword argument '{name}'; {hint}"
             )));
         };
         if given.is_none() && !NOT_OPTIONAL.contains(&setting.name) {

@@ -36,6 +36,45 @@ def test_an_empty_address_does_not_start_a_new_cluster():
             call()
 
 
+@pytest.mark.parametrize("endpoints", [[], "", [" "]], ids=repr)
+def test_connecting_to_no_endpoint_names_the_remedy(endpoints):
+    async def main():
+        await aio.connect(endpoints)
+
+    for call in (lambda: distkv.connect(endpoints), lambda: asyncio.run(main())):
+        with pytest.raises(distkv.InvalidArgumentError, match="`endpoints` is empty; pass the HOST:PORT"):
+            call()
+
+
+def test_a_timeout_for_open_names_the_remedy(tmp_path):
+    async def main():
+        await aio.open(tmp_path, timeout=5)
+
+    for call in (lambda: distkv.open(tmp_path, timeout=5), lambda: asyncio.run(main())):
+        with pytest.raises(TypeError, match=r"'timeout'.*pass timeout= to each call"):
+            call()
+
+
+def test_durations_may_have_units():
+    async def main(address):
+        async with aio.connect(address, timeout="1m") as db, db.lease("2m") as lease:
+            assert (lease.ttl, await lease.wait_lost("10ms")) == (120, False)
+
+    with distkv.Node(partitions=1, start_timeout="1m") as node, distkv.connect(node.address, timeout="30s") as db:
+        db.put("key", "value", ttl="1h30m", timeout="30s")
+        assert 5000 < db.ttl("key").remaining <= 5400
+        assert db.tune(dead_node_timeout="2m").dead_node_timeout == 120
+        assert node.wait_departed(timeout="10ms") is False
+        asyncio.run(main(node.address))
+
+
+@pytest.mark.parametrize("text", ["5", "", "soon", "-5s"])
+@pytest.mark.parametrize("name", ["timeout", "ttl"])
+def test_other_text_is_not_a_duration(db, name, text):
+    with pytest.raises(TypeError, match=f"{name}.*with a unit such as '5s', not '{text}'"):
+        db.put("refused", "", **{name: text})
+
+
 def test_sizes_may_have_units(tmp_path):
     with pytest.raises(distkv.InvalidArgumentError, match="setting=`memory_limit` value=`1048576`"):
         distkv.Node(memory_limit="1MiB")

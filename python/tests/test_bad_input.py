@@ -103,7 +103,7 @@ def test_an_option_of_the_wrong_type(call: Callable[[], Any]) -> None:
 
 def test_a_timeout_of_the_wrong_type(db: distkv.Client) -> None:
     with pytest.raises(TypeError, match="timeout"):
-        db.get("k", timeout="1")  # type: ignore[arg-type]
+        db.get("k", timeout="1")
 
 
 @pytest.mark.parametrize(

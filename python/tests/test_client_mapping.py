@@ -163,3 +163,62 @@ def test_the_asyncio_client_has_the_methods(store):
 def test_the_asyncio_client_refuses_what_cannot_be_awaited(db, use):
     with pytest.raises(TypeError):
         eval(use, {"m": aio.Client(db)})
+
+
+@pytest.mark.parametrize(
+    ("use", "expected"),
+    [
+        ("m.keys() - {'a', 7}, m.keys() - [bytearray(b'a')]", ({b"b"}, {b"b"})),
+        ("m.keys() & {'a', 'x'}, {'a', 'x'} & m.keys(), {'a', 'x'} - m.keys()", ({"a"}, {"a"}, {"x"})),
+        ("m.keys() | {'a', 'x'}, {'a', 'x'} | m.keys()", ({b"a", b"b", b"x"},) * 2),
+        ("m.keys() ^ {'a', 'x'}, {'a', 'x'} ^ m.keys()", ({b"b", b"x"},) * 2),
+        ("m.keys().isdisjoint(['a']), m.keys().isdisjoint(['x'])", (False, True)),
+        ("m.keys() == {'a', b'a', 'b'}, m.keys() == ['a', 'b'], m.keys() == m.keys()", (True, False, True)),
+        ("m.keys() <= {'a', 'b'}, m.keys() < {'a', b'a', 'b'}, m.keys() > {'a', b'a'}", (True, False, True)),
+        ("('a', '1') in m.items(), ('a', '2') in m.items(), ('', '') in m.items()", (True, False, False)),
+        ("'a1' in m.items(), ('a', 1) in m.items(), m.items().isdisjoint([('a', '1')])", (False, False, False)),
+        ("m.items() - {('a', '1')}, m.items() ^ {('a', '1')}", ({(b"b", "é".encode())},) * 2),
+        ("m.items() & {('a', '1'), ('a', '2')}", {("a", "1")}),
+        ("m.items() == {('a', '1'), ('b', 'é')}, len(m.items() | {('a', '1')})", (True, 2)),
+        ("'é' in m.values(), 'a' in m.values(), 1 in m.values()", (True, False, False)),
+    ],
+)
+def test_views_take_text_as_its_bytes(store, use, expected):
+    store.update({"a": "1", "b": "é"})
+    assert eval(use, {"m": store}) == expected
+
+
+@pytest.mark.parametrize("key", ["", b"k" * (16 * 1024 + 1), "\ud800"], ids=["empty", "long", "surrogate"])
+def test_an_impossible_key_is_absent(store, key):
+    assert key not in store and key not in distkv.Map(store, "prefix/")
+    assert store.keys().isdisjoint([key]) and (key, "") not in store.items()
+
+
+def test_the_repr_of_a_view_has_no_private_name(db):
+    for name in ("keys", "values", "items"):
+        assert repr(getattr(db, name)()) == f"distkv.Map(<distkv.Client>, b'').{name}()"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "keywords", "message"),
+    [
+        ((), {"timeout": "5"}, "nothing to write: 'timeout'"),
+        ((), {"timeout": "5s"}, "nothing to write: 'timeout'"),
+        (({},), {"timeout": "5"}, "argument 'timeout'"),
+        ((), {"ttl": 30}, "'ttl', which is an option of put"),
+        (({"a": "1"},), {"ttl": "30s"}, "'ttl', which is an option of put"),
+        ((dict.fromkeys(map(str, range(1000)), ""),), {"size": 3}, "keyword 'size': value must be"),
+    ],
+)
+def test_update_refuses_misleading_keywords_before_it_writes(store, arguments, keywords, message):
+    with pytest.raises(TypeError, match=message):
+        store.update(*arguments, **keywords)
+    with pytest.raises(TypeError, match=message):
+        asyncio.run(aio.Client(store).update(*arguments, **keywords))
+    assert store == {}
+
+
+def test_reserved_names_are_keys_in_a_mapping_and_setdefault_stores_the_empty_value(store):
+    store.update({"ttl": "30", "timeout": "5"})
+    assert store.setdefault("new") == b""
+    assert store == {b"ttl": b"30", b"timeout": b"5", b"new": b""}
