@@ -106,7 +106,7 @@ pub(super) static TABLE: &[Setting] = &[
     },
     Setting {
         name: "start_timeout",
-        value_name: "SECONDS",
+        value_name: "DURATION",
         help: "Seconds to wait for the node to become ready",
         default: "60",
         scope: SettingScope::Node,
@@ -114,7 +114,7 @@ pub(super) static TABLE: &[Setting] = &[
     },
     Setting {
         name: "heartbeat_interval",
-        value_name: "SECONDS",
+        value_name: "DURATION",
         help: "Seconds between Raft heartbeats, 0.01 to a third of the election timeout; keep it \
                above the round trip between nodes",
         default: "a quarter of the election timeout",
@@ -123,7 +123,7 @@ pub(super) static TABLE: &[Setting] = &[
     },
     Setting {
         name: "election_timeout",
-        value_name: "SECONDS",
+        value_name: "DURATION",
         help: "Seconds that followers wait for a silent leader before they may start an election, \
                0.1 to 10",
         default: "1",
@@ -182,7 +182,7 @@ pub(super) static TABLE: &[Setting] = &[
     },
     Setting {
         name: "scrub_interval",
-        value_name: "SECONDS",
+        value_name: "DURATION",
         help: "Seconds between two background checks of stored data",
         default: "86400",
         scope: SettingScope::Node,
@@ -199,7 +199,7 @@ pub(super) static TABLE: &[Setting] = &[
     },
     Setting {
         name: "timeout",
-        value_name: "SECONDS",
+        value_name: "DURATION",
         help: "Timeout in seconds for connecting, and the default timeout of each call",
         default: "5",
         scope: SettingScope::Client,

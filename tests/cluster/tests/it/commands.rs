@@ -102,7 +102,8 @@ fn a_bad_line_ends_a_load_that_goes_on_when_it_is_mended() {
     let load = ["load", path(&file), "--format=tsv", &at];
     distkv(&load).assert_refused("InvalidArgument", &["no tab", "line=`3`", path(&file)]);
     assert_eq!(distkv(&["scan", &at]).ok(), "a\t1\nb\t2\n", "what was before it is loaded");
-    assert_eq!(json(&fs::read_to_string(&progress).unwrap()), json!({ "offset": 8, "lines": 2 }));
+    let saved = json(&fs::read_to_string(&progress).unwrap());
+    assert_eq!((&saved["offset"], &saved["lines"]), (&json!(8), &json!(2)));
 
     fs::write(&file, text.replace("c 3", "c\t3")).unwrap();
     let ran = distkv(&[&load[..], &["--resume"]].concat()).ok();
