@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::SPARES;
 use crate::wal::testing::fake_disk::{Event, FakeDisk};
 use crate::wal::testing::model::{is_batch, is_empty_batch, until_calm};
 use crate::wal::tests::{all, position, records, small, tag, until, wait};
@@ -300,6 +301,24 @@ fn segments_grow_with_the_live_bytes_and_shrink_on_request() {
 }
 
 #[test]
+fn the_first_segment_after_opening_is_small_even_if_the_log_is_large() {
+    let disk = FakeDisk::default();
+    let wal = open(&disk, growing());
+    let mut last = fill(&wal, &wal.log(tag(1)).unwrap(), 12);
+    wal.close().unwrap();
+    let mut sizes = Vec::new();
+    // The first openings use up the spares.
+    for _ in 0..=SPARES {
+        let wal = open(&disk, growing());
+        last += 1;
+        wait(|done| wal.log(tag(1)).unwrap().append(records(1, last..=last, 0), done)).unwrap();
+        sizes.push(wal.active_size());
+        wal.close().unwrap();
+    }
+    assert!(sizes.contains(&4096), "{sizes:?}");
+}
+
+#[test]
 fn reopening_a_small_log_does_not_accumulate_segments() {
     let disk = FakeDisk::default();
     for index in 1..=30 {
@@ -308,7 +327,7 @@ fn reopening_a_small_log_does_not_accumulate_segments() {
         let size = if index == 1 { 1000 } else { 0 };
         wait(|done| log.append(records(1, index..=index, size), done)).unwrap();
         until_calm(&disk, &wal);
-        assert!(wal.usage().segments <= 4, "{:?}", wal.usage());
+        assert!(wal.usage().bytes <= 4 * wal.segment_size(), "{:?}", wal.usage());
         assert_eq!(all(&log).len() as u64, index);
         wal.close().unwrap();
     }

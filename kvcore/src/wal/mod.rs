@@ -386,10 +386,14 @@ impl Shared {
 
     /// The size of the next segment. It does not follow purges, so that a busy log keeps recycling its files.
     fn segment_size(&self) -> u64 {
+        let size = self.segment_size_for(self.ledger.bytes());
+        self.grown_to.fetch_max(size, Ordering::AcqRel).max(size)
+    }
+
+    fn segment_size_for(&self, live_bytes: u64) -> u64 {
         // Each group's marks are rewritten in padded batches, which must not count as excess garbage.
         let padding = self.group_count.load(Ordering::Relaxed) * (4 * ALIGNMENT) as u64;
-        let size = self.options.segment_size(self.ledger.bytes() + padding);
-        self.grown_to.fetch_max(size, Ordering::AcqRel).max(size)
+        self.options.segment_size(live_bytes + padding)
     }
 
     /// Removes the spares that were made for a larger log, and returns whether there were any.

@@ -288,7 +288,12 @@ impl Writer {
             None => {
                 let path = fresh_path(dir, self.next_segment);
                 let file = disk.create(&path).map_err(|error| failed(error, "creating", &path))?;
-                Spare { file, path, size: size.max(self.shared.segment_size()) }
+                // Each opening begins a segment, and may write little into it.
+                let usual = match self.active {
+                    None => self.shared.segment_size_for(0),
+                    Some(_) => self.shared.segment_size(),
+                };
+                Spare { file, path, size: size.max(usual) }
             }
         };
         if let Err(error) = spare.file.allocate(spare.size) {

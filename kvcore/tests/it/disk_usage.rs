@@ -53,3 +53,21 @@ fn the_reserve_grows_with_the_log_and_both_shrink_when_overwrites_stop() {
     let entry = node.client().unwrap().get("key".into(), long()).wait().unwrap().unwrap();
     assert_eq!(entry.value, vec![199; 100_000]);
 }
+
+#[test]
+fn a_store_that_is_closed_after_many_overwrites_is_small_again() {
+    let dir = tempfile::tempdir().unwrap();
+    // A busy machine may not finish within one close.
+    let mut rounds = 0..200;
+    eventually("the closed directory is small", || {
+        let node = start(dir.path());
+        let client = node.client().unwrap();
+        for round in &mut rounds {
+            client.put("key".into(), vec![round; 100_000].into(), long()).wait().unwrap();
+        }
+        let entry = client.get("key".into(), long()).wait().unwrap().unwrap();
+        assert_eq!(entry.value, vec![199; 100_000]);
+        node.close().unwrap();
+        usage(dir.path()) < SMALL
+    });
+}

@@ -203,6 +203,9 @@ impl Node {
         sweeper::before_stop(&core).await;
         executor::hand_over_all(&core).await;
         handlers.0.close();
+        if let Err(error) = log_compaction::before_stop(&core).await {
+            tracing::warn!(%error, "cannot shrink the log before stopping");
+        }
         // The links before the replicas, so that nothing is asked of a replica that is stopping.
         core.pool.close().await;
         if core.storage.log_is_full() {

@@ -10,7 +10,7 @@
 //! - Entries for a follower that is slower than the log grows are kept until the budget is exceeded
 //!   by a quarter. It then gets a snapshot.
 //! - A log that has stopped growing and is larger than the state is flushed and purged, so that a
-//!   small store takes little disk space.
+//!   small store takes little disk space. A cluster's only node also does that when it stops.
 //! - On a full disk almost nothing is kept.
 //! - Unreadable entries are purged as soon as the state includes them, because they keep later
 //!   segments from being freed. So are entries that are no longer replicated, because a follower
@@ -22,9 +22,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::node::context::Core;
-use crate::node::storage::space::Level;
+use crate::node::storage::space::{self, Level};
 use crate::raft::{Group, Weight, blocking};
-use crate::types::NodeId;
+use crate::types::{NodeId, Result};
 
 /// How often it is looked at what the logs take.
 const PERIOD: Duration = Duration::from_millis(250);
@@ -49,6 +49,12 @@ const LITTLE: u64 = 64 * 1024;
 const IDLE: Duration = Duration::from_secs(5);
 /// An idle log of this size is not worth a flush.
 const SMALL: u64 = 512 * 1024;
+/// A stopping node waits this long for its log to be purged, and again for the files to be removed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a purge in progress is checked.
+const POLL: Duration = Duration::from_millis(10);
+/// What a purged log may keep in segments other than the active one, and in spare files.
+const INACTIVE: u64 = 2 * 1024 * 1024;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -110,16 +116,51 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// Purges an idle log that is larger than the state. Returns whether it still is, so that a flush would help.
 async fn shrink(core: &Core, held: u64) -> bool {
-    let mut excessive = false;
-    if held > SMALL {
-        let storage = core.storage.clone();
-        if blocking(move || storage.state_bytes()).await.is_ok_and(|state| held > state) {
-            trim(core, 0, What::Common).await;
-            excessive = burden(core.storage.log_weight()) > SMALL;
-        }
-    }
+    let excessive = exceeds_state(core, held).await && !purge(core, PERIOD).await;
     core.storage.shrink_log();
     excessive
+}
+
+/// Shrinks the log and the reserve of a cluster's only node, which may never stay open long enough to become idle.
+pub(crate) async fn before_stop(core: &Core) -> Result<()> {
+    let held = burden(core.storage.log_weight());
+    let usable = core.storage.failure().is_none() && core.space.level() == Level::Plenty;
+    let alone = core.state().members.len() == 1;
+    if !(alone && usable && core.storage.directory().is_some() && held > SMALL) {
+        return Ok(());
+    }
+    let engine = core.storage.engine();
+    blocking(move || engine.flush()).await?;
+    core.groups().iter().for_each(Group::look_for_common);
+    if !(exceeds_state(core, held).await && purge(core, STOP_TIMEOUT).await) {
+        return Ok(());
+    }
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    core.storage.shrink_log();
+    while core.storage.inactive_log_bytes() > INACTIVE && Instant::now() < deadline {
+        tokio::time::sleep(POLL).await;
+        core.storage.shrink_log();
+    }
+    let storage = core.storage.clone();
+    blocking(move || space::fit_reserve(&storage)).await
+}
+
+async fn exceeds_state(core: &Core, held: u64) -> bool {
+    let storage = core.storage.clone();
+    held > SMALL && blocking(move || storage.state_bytes()).await.is_ok_and(|state| held > state)
+}
+
+/// Purges what all replicas have, which takes several rounds. Returns whether the log became small in time.
+async fn purge(core: &Core, timeout: Duration) -> bool {
+    let deadline = Instant::now() + timeout;
+    while burden(core.storage.log_weight()) > SMALL {
+        if Instant::now() >= deadline {
+            return false;
+        }
+        trim(core, 0, What::Common).await;
+        tokio::time::sleep(POLL).await;
+    }
+    true
 }
 
 /// How much may come to the logs before the engine is told to write out its tables.

@@ -290,6 +290,13 @@ impl Storage {
         }
     }
 
+    /// Bytes of the log's files, except the segment that is being written.
+    pub(super) fn inactive_log_bytes(&self) -> u64 {
+        let Logs::Disk(wal) = &*self.logs.read() else { return 0 };
+        let usage = wal.usage();
+        (usage.bytes + usage.spare_bytes).saturating_sub(wal.active_size())
+    }
+
     /// Whether the log has no room for its next segment.
     pub(super) fn log_is_full(&self) -> bool {
         matches!(&*self.logs.read(), Logs::Disk(wal) if wal.is_full())

@@ -106,6 +106,14 @@ pub(crate) fn make_room(dir: &Path, config: &StorageConfig) -> Result<()> {
     Reserve::of(dir, config)?.look_before_opening()
 }
 
+/// Adapts the reserve to the data once, for a node whose disk monitor has stopped. Blocks.
+///
+/// # Errors
+/// As [`make_room`].
+pub(crate) fn fit_reserve(storage: &Storage) -> Result<()> {
+    Keeper::new(storage).map(drop)
+}
+
 impl Keeper {
     /// For a node with that storage; one in memory has all the room it wants.
     ///
