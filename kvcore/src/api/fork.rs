@@ -9,6 +9,7 @@
 //! process with its exit status before RocksDB's handler runs. Handlers that the child registered have run by
 //! then; those registered before the fork belong to the parent and do not run.
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
 use std::ffi::{c_int, c_void};
 use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -46,7 +47,7 @@ pub(super) fn has_engine() -> Result<()> {
     match ENGINE.compare_exchange(0, here, Ordering::AcqRel, Ordering::Acquire) {
         Err(there) if there != here => Err(Error::new(
             Kind::Forked,
-            "cannot open a node on disk in a process forked from one that had one; spawn a new process instead",
+            "cannot open a node on disk in a process forked from one that had one; spawn a new process instead, or open the store only after forking (in gunicorn: without --preload, or in post_fork)",
         )),
         _ => Ok(()),
     }

@@ -237,8 +237,13 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
     // It ends with the participant's thread.
     tokio::spawn(async move {
         while hosts.changed().await.is_ok() {
-            if let Some(Ok(host)) = &*hosts.borrow_and_update() {
-                following.redirect(host.node, &host.address);
+            match &*hosts.borrow_and_update() {
+                Some(Ok(host)) => following.redirect(host.node, &host.address),
+                Some(Err(cause)) => following.set_outage(
+                    Error::new(Kind::Unavailable, "this process cannot take over the shared store")
+                        .because(cause.again()),
+                ),
+                None => {}
             }
         }
     });

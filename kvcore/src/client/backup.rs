@@ -10,8 +10,9 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::operations::{Client, Way};
+use super::operations::Client;
 use super::retry;
+use super::way::Way;
 use crate::backup::{
     BackupInfo, BackupOptions, Block, Destination, Header, OnProgress, Totals, Writer,
 };

@@ -35,9 +35,10 @@ mod send_window;
 mod session;
 mod transaction;
 mod watch;
+mod way;
 
 pub use batcher::{Sending, Waiter};
-pub use operations::{Attempt, Client, Found, Way, revision};
+pub use operations::{Attempt, Client, Found, revision};
 pub use renewal::Holder;
 pub use router::Router;
 pub use scan::{Pair, Query, Scan, behind, key_range};
@@ -45,3 +46,4 @@ pub use transaction::Transaction;
 #[doc(hidden)]
 pub use watch::rewrite_cursor;
 pub use watch::{Event, Watch, WatchQuery};
+pub use way::Way;

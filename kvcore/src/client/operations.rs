@@ -11,23 +11,13 @@ use tokio::time::Instant;
 use super::background::Background;
 use super::batcher::{self, Batcher, Sending, Waiter};
 use super::retry::{self, WhenBlocked};
-use super::router::Router;
 use super::session::Session;
-use crate::rpc::Peer;
+use super::way::Way;
 use crate::rpc::message::{self, execute, executed, reply, request};
 use crate::types::{
     Budget, Change, Command, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome,
     PartitionId, Result, Revision, Seam, SessionId, Token,
 };
-
-/// How a client reaches the cluster.
-#[derive(Clone)]
-pub enum Way {
-    /// Through the node in this process, which finds the leader itself.
-    Here(Peer),
-    /// Over the network, with a picture of its own.
-    Routed(Router),
-}
 
 /// The verbs over a cluster. Cheap to clone; all clones share one session.
 #[derive(Clone)]
@@ -222,7 +212,7 @@ impl Client {
             };
             peer.call(question.clone(), left)
         });
-        asked.await
+        asked.await.map_err(|error| self.way.explain(error))
     }
 
     /// As [`ask`](Client::ask), for a request that older versions do not know: tries other nodes after such a one.
@@ -451,7 +441,7 @@ impl Client {
                 Err(error) if error.kind() == Kind::WrongCluster => {
                     Err(error.into_kind(Kind::Unavailable))
                 }
-                Err(error) => Err(error),
+                Err(error) => Err(self.way.explain(error)),
             }
         })
     }

@@ -35,6 +35,8 @@ struct Inner {
     pool: Pool,
     endpoints: RwLock<Vec<String>>,
     picture: RwLock<Picture>,
+    /// Why no node runs, if this process knows.
+    outage: RwLock<Option<Error>>,
     refreshing: AtomicBool,
     turn: AtomicUsize,
 }
@@ -59,6 +61,7 @@ impl Router {
             pool,
             endpoints: RwLock::new(endpoints),
             picture: RwLock::default(),
+            outage: RwLock::default(),
             refreshing: AtomicBool::new(false),
             turn: AtomicUsize::new(0),
         };
@@ -87,10 +90,26 @@ impl Router {
 
     /// Replaces the endpoints with the new address of a node that has restarted.
     pub fn redirect(&self, node: NodeId, address: &str) {
+        *self.0.outage.write() = None;
         *self.0.endpoints.write() = vec![address.to_owned()];
         self.0.pool.set_address(node, address);
         self.0.pool.disconnect(node);
         self.refresh();
+    }
+
+    /// Sets what calls report in place of a refused connection, until the next [`redirect`](Router::redirect).
+    pub fn set_outage(&self, cause: Error) {
+        *self.0.outage.write() = Some(cause);
+    }
+
+    /// Replaces `Unavailable` with the known cause of the outage.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        match &*self.0.outage.read() {
+            Some(cause) if error.kind() == Kind::Unavailable && !error.is_blocked() => {
+                cause.again()
+            }
+            _ => error,
+        }
     }
 
     /// The cluster that was found.
@@ -360,6 +379,7 @@ mod tests {
             pool,
             endpoints: RwLock::default(),
             picture: RwLock::default(),
+            outage: RwLock::default(),
             refreshing: AtomicBool::new(true),
             turn: AtomicUsize::new(0),
         }))

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
 
-use kvcore::api::{Client, Kind, Node, NodeOptions};
+use kvcore::api::{CallOptions, Client, Kind, Node, NodeOptions};
 
 use crate::cluster::{End, eventually, get, put};
 use crate::secure::{Authority, long};
@@ -56,6 +57,24 @@ fn writes_in_flight_count_once_when_the_host_changes() {
         eventually("writes after the takeover", || count.load(Ordering::Relaxed) > before + 50);
     });
     assert_eq!(increment(&open(dir.path())), count.into_inner() + 1);
+}
+
+#[test]
+fn calls_name_the_cause_of_a_failed_takeover() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path());
+    let mut other = options(dir.path());
+    other.founding.partitions = Some(4);
+    let guest = Client::open_shared(other).wait().unwrap();
+    assert_eq!(increment(&guest), 1);
+    host.close();
+    eventually("the error names the setting", || {
+        let short = CallOptions { timeout: Some(Duration::from_millis(300)), ..long() };
+        let error = guest.get("counter".into(), short).wait().unwrap_err().to_string();
+        error.contains("cannot take over") && error.contains("partitions")
+    });
+    let _host = open(dir.path());
+    assert_eq!(increment(&guest), 2);
 }
 
 #[test]

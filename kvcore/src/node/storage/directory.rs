@@ -180,7 +180,7 @@ fn take(lock: &File, path: &Path) -> Result<()> {
                 } else {
                     "in use by another process"
                 };
-                let remedy = "close the node that uses it or choose another directory, or open it as a shared store everywhere (shared=True, open_shared)";
+                let remedy = "close the node or the shared clients that use it, or choose another directory, or open it as a shared store everywhere (shared=True, open_shared)";
                 Error::new(
                     Kind::InvalidArgument,
                     format!("the data directory is {cause}; {remedy}"),
