@@ -39,7 +39,7 @@ HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h incl
 PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
-.PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-kotlin test-swift \
+.PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
 	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-regression bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
@@ -152,6 +152,9 @@ demo: build ## start a local cluster, kill a node and verify that no data is los
 
 package: build $(UNIFFI) .venv/.package-tools ## build a wheel, sdist, tarball and jar for glibc 2.28 into dist/package
 	scripts/package.sh $(VERSION)
+
+test-packages: package ## install the packages, and HEAD with pip and cargo, outside the checkout: ROUTES="sdist pip-git"
+	scripts/test-packages.sh $(ROUTES)
 
 client-only: ## build the C and UniFFI libraries without RocksDB into dist/client-only: TARGET=rust-triple
 	export ROCKSDB_LIB_DIR=unused; $(ENV) cargo build --release --locked -p distkv-c -p distkv-uniffi --no-default-features \
