@@ -304,13 +304,12 @@ fn segments_grow_with_the_live_bytes_and_shrink_on_request() {
 fn the_first_segment_after_opening_is_small_even_if_the_log_is_large() {
     let disk = FakeDisk::default();
     let wal = open(&disk, growing());
-    let mut last = fill(&wal, &wal.log(tag(1)).unwrap(), 12);
+    let filled = fill(&wal, &wal.log(tag(1)).unwrap(), 12);
     wal.close().unwrap();
     let mut sizes = Vec::new();
     // The first openings use up the spares.
-    for _ in 0..=SPARES {
+    for last in (filled + 1..).take(SPARES + 1) {
         let wal = open(&disk, growing());
-        last += 1;
         wait(|done| wal.log(tag(1)).unwrap().append(records(1, last..=last, 0), done)).unwrap();
         sizes.push(wal.active_size());
         wal.close().unwrap();
