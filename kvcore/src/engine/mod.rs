@@ -296,7 +296,21 @@ pub trait View: Send + Sync + 'static {
         measure: Measure,
     ) -> Result<Page>;
 
-    /// The same with whole values, as key and value.
+    /// As [`page`](View::page), or `None` if that would read from the disk or take long. Does not block.
+    ///
+    /// # Errors
+    /// As [`Engine::get`].
+    fn page_cached(
+        &self,
+        _family: Family,
+        _range: Range<Vec<u8>>,
+        _reverse: bool,
+        _measure: Measure,
+    ) -> Result<Option<Page>> {
+        Ok(None)
+    }
+
+    /// As [`page`](View::page) with whole values, as key and value.
     ///
     /// # Errors
     /// As [`Engine::get`].

@@ -1,5 +1,6 @@
 //! A point-in-time view of a partition, for multi-key reads.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +11,10 @@ use super::records;
 use super::replica::Replica;
 use crate::engine::{Family, Item, Measure, Page, View, keys};
 use crate::types::{Error, GroupId, Kind, Result, Revision};
+
+/// Limits of a page that is read on an async thread.
+const SMALL_PAIRS: usize = 128;
+const SMALL_BYTES: usize = 32 * 1024;
 
 /// A value, and the revision that wrote it.
 pub type Value = (Bytes, Revision);
@@ -89,10 +94,25 @@ impl Moment {
     /// # Errors
     /// As [`get`](Moment::get).
     pub fn page(&self, span: &Span) -> Result<(Vec<Pair>, bool)> {
-        self.replica.sound(self.read_page(span))
+        let (range, measure) = self.bounds(span);
+        let page = self.view.page(Family::Data, range, span.reverse, measure);
+        self.replica.sound(page.and_then(parse_page))
     }
 
-    fn read_page(&self, span: &Span) -> Result<(Vec<Pair>, bool)> {
+    /// As [`page`](Moment::page), if it is small and in memory. Does not block.
+    ///
+    /// # Errors
+    /// As [`get`](Moment::get).
+    pub fn page_cached(&self, span: &Span) -> Result<Option<(Vec<Pair>, bool)>> {
+        if span.pairs > SMALL_PAIRS || span.bytes > SMALL_BYTES {
+            return Ok(None);
+        }
+        let (range, measure) = self.bounds(span);
+        let page = self.view.page_cached(Family::Data, range, span.reverse, measure);
+        self.replica.sound(page.and_then(|page| page.map(parse_page).transpose()))
+    }
+
+    fn bounds(&self, span: &Span) -> (Range<Vec<u8>>, Measure) {
         let group = self.group();
         let all = keys::data_range(group);
         let start = keys::data(group, &span.start);
@@ -103,14 +123,16 @@ impl Moment {
             whole: span.largest.saturating_add(REVISION),
             head: REVISION,
         };
-        let Page { items, more } =
-            self.view.page(Family::Data, start..end, span.reverse, measure)?;
-        let pairs = items.into_iter().map(|Item { key, value: stored, length }| {
-            let key = keys::user_key(&key)
-                .ok_or_else(|| Error::new(Kind::Corruption, "a stored key is too short"))?;
-            let (value, revision) = parse_stored(&stored)?;
-            Ok(Pair { key, value, revision, left_out: length - stored.len() })
-        });
-        Ok((pairs.collect::<Result<_>>()?, more))
+        (start..end, measure)
     }
+}
+
+fn parse_page(Page { items, more }: Page) -> Result<(Vec<Pair>, bool)> {
+    let pairs = items.into_iter().map(|Item { key, value: stored, length }| {
+        let key = keys::user_key(&key)
+            .ok_or_else(|| Error::new(Kind::Corruption, "a stored key is too short"))?;
+        let (value, revision) = parse_stored(&stored)?;
+        Ok(Pair { key, value, revision, left_out: length - stored.len() })
+    });
+    Ok((pairs.collect::<Result<_>>()?, more))
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tempfile::{TempDir, tempdir};
 
 use super::*;
+use crate::engine::Measure;
 use crate::engine::testing::conformance;
 
 /// How long a test waits for what must happen.
@@ -440,5 +441,53 @@ fn a_cached_read_misses_or_agrees_with_the_disk() {
             assert!(cached.is_none_or(|cached| cached == stored), "{key:?}");
         }
         assert!((1..5_000).contains(&hits), "{hits}");
+    }
+}
+
+#[test]
+fn a_cached_page_misses_or_agrees_with_the_disk() {
+    let dir = tempdir().unwrap();
+    let engine = open(dir.path());
+    for step in 1..5u8 {
+        let mut batch = Batch::default();
+        for number in (0..20_000u32).step_by(step.into()) {
+            if step == 3 {
+                batch.delete(Family::Data, number.to_be_bytes());
+            } else {
+                batch.put(Family::Data, number.to_be_bytes(), [step; 200]);
+            }
+        }
+        engine.write_waiting(&batch, PATIENCE).unwrap();
+        engine.flush().unwrap();
+        let (view, measure, mut hits) = (engine.view().unwrap(), Measure::of(25, 8192), 0);
+        // Each range twice: partly cached at first, then wholly.
+        for nth in (0..2_000u32).map(|nth| nth / 2) {
+            let (start, reverse) = (nth * 7919 % 21_000, nth % 2 == 0);
+            let range = start.to_be_bytes().to_vec()..(start + 40).to_be_bytes().to_vec();
+            let cached = view.page_cached(Family::Data, range.clone(), reverse, measure).unwrap();
+            let stored = view.page(Family::Data, range, reverse, measure).unwrap();
+            if let Some(cached) = cached {
+                assert_eq!((cached.items, cached.more), (stored.items, stored.more), "{start}");
+                hits += 1;
+            }
+        }
+        assert!((1..2_000).contains(&hits), "{hits}");
+    }
+}
+
+#[test]
+fn a_cached_page_does_not_skip_a_long_run_of_deleted_keys() {
+    let dir = tempdir().unwrap();
+    let engine = open(dir.path());
+    let mut batch = Batch::default();
+    for number in 0..1_000u32 {
+        batch.delete(Family::Data, number.to_be_bytes());
+    }
+    write(&engine, &batch);
+    write_both(&engine, 1_000, 1);
+    let (view, all, measure) = (engine.view().unwrap(), vec![0]..vec![1], Measure::of(5, 8192));
+    for reverse in [false, true] {
+        assert!(view.page_cached(Family::Data, all.clone(), reverse, measure).unwrap().is_none());
+        assert_eq!(view.page(Family::Data, all.clone(), reverse, measure).unwrap().items.len(), 1);
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rocksdb::{ReadOptions, SnapshotWithThreadMode};
+use rocksdb::{ReadOptions, ReadTier, SnapshotWithThreadMode};
 use self_cell::self_cell;
 
 use super::options::MIB;
@@ -30,6 +30,9 @@ pub(super) const COPY_BYTES: usize = 4 * MIB;
 
 /// What is read ahead when much is read.
 const READ_AHEAD_BYTES: usize = 2 * MIB;
+
+/// Deleted and overwritten entries that a cached read may skip between two pairs.
+const SKIPPED: u64 = 32;
 
 /// A snapshot: takes no copy, but keeps the files of its moment from being compacted away.
 pub(super) struct RocksView {
@@ -64,11 +67,6 @@ impl View for RocksView {
         reverse: bool,
         measure: Measure,
     ) -> Result<Page> {
-        let mut page = Filling::new(measure);
-        if range.start >= range.end {
-            return Ok(page.page());
-        }
-        let handle = handle(self.snapshot.borrow_owner(), family)?;
         let mut options = ReadOptions::default();
         if measure.bytes >= COPY_BYTES {
             read_once(&mut options);
@@ -76,6 +74,42 @@ impl View for RocksView {
             // Reading ahead in every file would read several times the page.
             options.fill_cache(false);
         }
+        self.iterate(options, family, range, reverse, measure)?.map_err(error::on_read)
+    }
+
+    fn page_cached(
+        &self,
+        family: Family,
+        range: Range<Vec<u8>>,
+        reverse: bool,
+        measure: Measure,
+    ) -> Result<Option<Page>> {
+        let mut options = ReadOptions::default();
+        options.set_read_tier(ReadTier::BlockCache);
+        options.set_max_skippable_internal_keys(SKIPPED);
+        match self.iterate(options, family, range, reverse, measure)? {
+            Ok(page) => Ok(Some(page)),
+            Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => Ok(None),
+            Err(error) => Err(error::on_read(error)),
+        }
+    }
+}
+
+impl RocksView {
+    /// Reads a page. The inner error is the iterator's.
+    fn iterate(
+        &self,
+        mut options: ReadOptions,
+        family: Family,
+        range: Range<Vec<u8>>,
+        reverse: bool,
+        measure: Measure,
+    ) -> Result<Result<Page, rocksdb::Error>> {
+        let mut page = Filling::new(measure);
+        if range.start >= range.end {
+            return Ok(Ok(page.page()));
+        }
+        let handle = handle(self.snapshot.borrow_owner(), family)?;
         options.set_iterate_lower_bound(range.start);
         options.set_iterate_upper_bound(range.end);
         let mut pairs = self.snapshot.borrow_dependent().raw_iterator_cf_opt(handle, options);
@@ -94,7 +128,6 @@ impl View for RocksView {
             }
         }
         // An iterator that ran into an error looks like one that reached the end.
-        pairs.status().map_err(error::on_read)?;
-        Ok(page.page())
+        Ok(pairs.status().map(|()| page.page()))
     }
 }

@@ -384,7 +384,10 @@ async fn find(
             };
             let (asked, (moment, how)) =
                 (span.bytes, replica.moment_for_page(&span, wanted).await?);
-            let (mut pairs, more) = core.host.reads.scans.read(move || moment.page(&span)).await?;
+            let (mut pairs, more) = match moment.page_cached(&span)? {
+                Some(page) => page,
+                None => core.host.reads.scans.read(move || moment.page(&span)).await?,
+            };
             let skipped = if scan.count_only { pairs.len().saturating_sub(1) } else { 0 };
             pairs.drain(..skipped);
             // A first pair that is larger than what was asked for has not been weighed yet.
