@@ -17,6 +17,10 @@ const ATTEMPT: Duration = Duration::from_secs(2);
 const LEAST: Duration = Duration::from_millis(20);
 /// How long a full disk is no answer yet: the node that has it hands over what it leads.
 const FULL: Duration = Duration::from_secs(1);
+/// The longest pause between attempts, before jitter of up to the same again.
+const MAX_DELAY: Duration = Duration::from_millis(200);
+/// For this long a partition without a leader is retried with short pauses, so that calls resume soon after an election.
+const ELECTION: Duration = Duration::from_secs(3);
 /// The longest a call takes, whatever its caller asks for: as long as a node lets a request wait.
 pub(super) const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -56,7 +60,7 @@ where
     let deadline = began + timeout;
     let mut delays = ExponentialBuilder::default()
         .with_min_delay(Duration::from_millis(5))
-        .with_max_delay(Duration::from_millis(200))
+        .with_max_delay(MAX_DELAY)
         .with_jitter()
         .with_jitter_seed(seed)
         .without_max_times()
@@ -92,7 +96,10 @@ where
         if !again(error.kind()) && !full {
             return Err(honest(error, maybe_applied));
         }
-        let delay = delays.next().unwrap_or(ATTEMPT);
+        let mut delay = delays.next().unwrap_or(ATTEMPT);
+        if error.kind() == Kind::Unavailable && !error.is_blocked() && began.elapsed() < ELECTION {
+            delay = delay.min(MAX_DELAY / 8 + delay / 8);
+        }
         if Instant::now() + delay + LEAST >= deadline {
             // Report the caller's timeout, not that of the last attempt.
             let error = error.with_replaced("timeout_ms", timeout.as_millis());
@@ -220,6 +227,19 @@ mod tests {
         };
         let error = until(Duration::from_secs(5), 1, attempt).await.unwrap_err();
         assert_eq!(error.to_string(), "no node=`1` timeout_ms=`5000`");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_resumes_soon_after_an_election() {
+        for seed in 0..20 {
+            let elected = Instant::now() + Duration::from_millis(1000 + 17 * seed);
+            let attempt = |_| async move {
+                let no_leader = || Error::new(Kind::Unavailable, "no leader");
+                Instant::now().checked_duration_since(elected).ok_or_else(no_leader)
+            };
+            let late = until(Duration::from_secs(5), seed, attempt).await.unwrap();
+            assert!(late <= Duration::from_millis(80), "{late:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
