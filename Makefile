@@ -234,6 +234,7 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant SkippedSync
 	$(SIM) --seeds 200 --plant ForgottenVote
 	$(SIM) --seeds 200 --plant EndlessLease
+	$(SIM) --seeds 200 --plant StaleConfirmation
 	$(SIM) --seeds 200 --plant LostSessions
 	$(SIM) --seeds 200 --plant HalfChange
 	$(SIM) --seeds 200 --plant Heap

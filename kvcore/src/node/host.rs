@@ -16,6 +16,7 @@ use super::storage::corruption::Damage;
 use crate::engine::{erasure, keys};
 use crate::metadata::State;
 use crate::partition::{ReadPools, Replica, ReplicaOptions};
+use crate::raft::Confirmer;
 use crate::raft::blocking_in_place;
 use crate::rpc::Pool;
 use crate::types::config::NodeConfig;
@@ -35,6 +36,7 @@ pub(super) struct Host {
     damage: Arc<Damage>,
     alarm: Notify,
     pub(super) reads: ReadPools,
+    confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// Some have left, and what they kept is still here.
     left: AtomicBool,
@@ -52,6 +54,7 @@ impl Host {
         let (alarm, replicas) = (Notify::new(), RwLock::default());
         let left = AtomicBool::new(false);
         Host {
+            confirmer: Confirmer::new(pool.clone(), config.timers.heartbeat),
             node,
             config,
             pool,
@@ -204,6 +207,7 @@ impl Host {
             limits: self.config.limits.clone(),
             seam: self.seam.clone(),
             reads: self.reads.clone(),
+            confirmer: self.confirmer.clone(),
         })
         .await
     }

@@ -6,8 +6,8 @@
 //!   `log_time`. Once a quorum has the entry, `apply` turns it deterministically into one engine
 //!   batch: values, the revision counter and the cached responses that make retries idempotent
 //!   (`sessions`). `prefetch` loads the revisions it needs.
-//! - Reads: leadership is confirmed by one ReadIndex request for all waiting reads (`read_index`)
-//!   or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
+//! - Reads: leadership is confirmed by the node's `raft::Confirmer`, by one ReadIndex request for all waiting reads
+//!   (`read_index`) or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
 //!   point-in-time `view`. `readers` runs reads that may block on the disk.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.

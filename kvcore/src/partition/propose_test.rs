@@ -42,14 +42,16 @@ impl Entropy for Fixed {
 
 async fn leading(engine: Arc<dyn Engine>, seam: Seam) -> Replica {
     let limits = Limits::default();
+    let pool = Pool::new(Identity::default(), None, &limits, seam.clone());
     let replica = Replica::start(ReplicaOptions {
+        confirmer: crate::raft::Confirmer::new(pool.clone(), Timers::default().heartbeat),
         reads: Default::default(),
         partition: PartitionId(1),
         replica: ReplicaId(1),
         log: LogStore::memory(MemoryLog::default()),
         engine,
         staging: Staging::open(None, 1 << 20, 1 << 30, 1).unwrap(),
-        pool: Pool::new(Identity::default(), None, &limits, seam.clone()),
+        pool,
         timers: Timers::default(),
         limits,
         seam,

@@ -21,7 +21,7 @@ use super::transactions::{Locks, Reservations, TURN_WAIT};
 use super::view::{Moment, Span, Value};
 use super::watch::Feed;
 use crate::engine::{Engine, Family, keys};
-use crate::raft::{Group, GroupOptions, LogStore, Staging};
+use crate::raft::{Confirmer, Group, GroupOptions, LogStore, Staging};
 use crate::rpc::Pool;
 use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
@@ -56,6 +56,8 @@ pub struct ReplicaOptions {
     pub seam: Seam,
     /// The threads for reads from disk.
     pub reads: ReadPools,
+    /// The node's leadership confirmations.
+    pub confirmer: Confirmer,
 }
 
 /// A running replica of one partition. Usable from any task.
@@ -67,6 +69,7 @@ pub struct Replica {
     pub(super) reservations: Reservations,
     pub(super) seam: Seam,
     pub(super) barrier: Barrier,
+    confirmer: Confirmer,
     lease: Lease,
     pub(super) engine: Arc<dyn Engine>,
     stopped: AtomicBool,
@@ -119,6 +122,7 @@ impl Replica {
             locks,
             seam: options.seam,
             barrier,
+            confirmer: options.confirmer,
             lease,
             engine,
             stopped,
@@ -164,9 +168,17 @@ impl Replica {
     /// `Unavailable` if it does not lead; as [`Group::read_index`].
     pub async fn read_index(&self) -> Result<u64> {
         self.term()?;
-        let index = self.barrier.pass().await?;
+        let index = self.confirm().await?;
         self.group.tell(index);
         Ok(index)
+    }
+
+    /// Returns when a linearizable read may go to the engine, with the index that is applied by then.
+    async fn confirm(&self) -> Result<u64> {
+        match self.group.confirm(&self.confirmer).await? {
+            Some(index) => Ok(index),
+            None => self.barrier.pass().await,
+        }
     }
 
     /// The term in which this replica leads, as far as it knows.
@@ -187,7 +199,11 @@ impl Replica {
     /// # Errors
     /// As [`read`](Replica::read).
     pub async fn catch_up(&self) -> Result<()> {
-        self.look(Consistency::Linearizable, || Ok(())).await.map(drop)
+        // A confirmation covers only the commits that somebody has learned of.
+        if self.group.leads_alone().await.is_none() {
+            self.barrier.pass().await?;
+        }
+        self.group.look(|| Ok(()))
     }
 
     /// The value of a key with its revision, and how it was read: as wanted, or better. A replica that does
@@ -330,7 +346,11 @@ impl Replica {
             }
         }
         let confirm = trace_span!(target: "stages", "confirm");
-        self.barrier.pass().instrument(confirm).await?;
+        match wanted {
+            // Unlike a confirmation, ReadIndex renews the lease.
+            Consistency::Lease => self.barrier.pass().instrument(confirm).await?,
+            _ => self.confirm().instrument(confirm).await?,
+        };
         Ok((look()?, Consistency::Linearizable))
     }
 

@@ -199,6 +199,15 @@ impl Lease {
         self.judge(leader, Instant::now())
     }
 
+    /// What a read must wait for if a quorum confirms the term later. The index covers the writes that this leader has
+    /// acknowledged, so it also serves a follower's read.
+    pub(super) fn if_confirmed(&self, metrics: &RaftMetrics<Consensus>) -> Option<Held> {
+        let leader = Published::of(metrics)?;
+        let noted = self.noted.read();
+        let Held { term, index } = noted.established(leader)?;
+        Some(Held { term, index: index.max(noted.applied?.index) })
+    }
+
     /// Whether a quorum has acknowledged what this replica has sent since then as the leader of that term.
     pub(super) fn confirmed_since(
         &self,
@@ -228,14 +237,20 @@ impl Lease {
         let noted = self.noted.read();
         let lately = |sent| now.saturating_duration_since(sent) < span;
         let leads = noted.confirms(leader, lately) || planted(Bug::EndlessLease);
-        let said = noted.said_by(leader)?;
-        let begun = noted.applied.is_some_and(|applied| applied.term == leader.term);
-        (leads && begun && !said.farewell && said.members <= leader.members)
-            .then_some(Held { term: leader.term, index: said.committed })
+        noted.established(leader).filter(|_| leads)
     }
 }
 
 impl Noted {
+    /// The conditions of a read other than a quorum's confirmation: the term's first entry is applied, and neither a
+    /// leadership transfer nor an unpublished membership was sent.
+    fn established(&self, leader: Published<'_>) -> Option<Held> {
+        let said = self.said_by(leader)?;
+        let begun = self.applied.is_some_and(|applied| applied.term == leader.term);
+        (begun && !said.farewell && said.members <= leader.members)
+            .then_some(Held { term: leader.term, index: said.committed })
+    }
+
     /// What a leader has said in its term; nothing if there is a later one.
     fn said_by(&self, leader: Published<'_>) -> Option<Said> {
         match self.said.term {

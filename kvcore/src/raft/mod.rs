@@ -10,7 +10,7 @@
 //! openraft. Each folder may import only the folders listed below it:
 //!
 //! - `group`: the replica handle, ReadIndex, membership changes and log compaction.
-//! - `replication`: ordered, pipelined Raft RPCs, and quiescence of idle groups.
+//! - `replication`: ordered, pipelined Raft RPCs, leadership confirmations, and quiescence of idle groups.
 //! - `storage`: the Raft log and the state machine.
 //! - `snapshot`: snapshot transfer and staging.
 //!
@@ -46,6 +46,7 @@ pub(crate) use blocking::{blocking, blocking_in_place};
 pub use group::idle::Idle;
 pub use group::voters::Voters;
 pub use group::{Group, GroupOptions, Health};
+pub use replication::confirmer::Confirmer;
 pub use snapshot::staging::Staging;
 pub use storage::log_store::{LogStore, Weight};
 pub use storage::memory_log::MemoryLog;

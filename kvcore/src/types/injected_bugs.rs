@@ -39,6 +39,8 @@ pub enum Bug {
     UnconfirmedCut,
     /// A backup discards the staged writes of committed transactions.
     UnresolvedCut,
+    /// A leader takes the quorum of its term's first entry as the confirmation of every later read.
+    StaleConfirmation,
 }
 
 /// Whether that bug is planted.

@@ -37,6 +37,7 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
         | Body::AskVote(_)
         | Body::HandOver(_)
         | Body::ReadIndex(_)
+        | Body::Confirm(_)
         | Body::Quiesce(_) => (Class::Node, "raft"),
         Body::SnapshotChunk(_) | Body::SnapshotInstall(_) => (Class::Node, "snapshot"),
         Body::Join(_) => (Class::Node, "join"),

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::audit::{self, AdminAction};
 use super::authorization::{Class, authorize, classify, node_only, user_name};
 use super::join::{admit, members};
+use super::raft_messages::{confirm, replicate};
 use super::{backup, kv};
 use crate::metadata::Change;
 use crate::node::admin;
@@ -32,7 +33,7 @@ use crate::rpc::{Answer, Caller, Handler, Monitored, Origin, convert};
 use crate::types::access::Principal;
 use crate::types::level;
 use crate::types::log_limit::LogLimit;
-use crate::types::{Budget, ClusterId, Error, GroupId, Kind, NodeId, ReplicaId, Result};
+use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Result};
 
 /// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
 pub(crate) struct Handlers {
@@ -211,6 +212,10 @@ impl Handlers {
                     Ok(message::LevelPrepared {}.into())
                 })
             }
+            request::Body::Confirm(asked) => {
+                check_member(core.cluster, &core.state().removed, caller)?;
+                now(confirm(&core, &asked).into())
+            }
             request::Body::Quiesce(question) => {
                 check_member(core.cluster, &core.state().removed, caller)?;
                 now(reply::Body::Quiesced(quiescence::answer(&core, &question)))
@@ -379,68 +384,6 @@ fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller)
             Kind::PermissionDenied,
             "only members of the cluster may send this request",
         )),
-    }
-}
-
-/// A message between replicas goes to the replica it names; its successor here never gets it.
-fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
-    let (group, to) = match &request {
-        request::Body::Append(append) => (append.group, append.to),
-        request::Body::AskVote(ask) => (ask.group, ask.to),
-        request::Body::SnapshotChunk(chunk) => (chunk.group, chunk.to),
-        request::Body::SnapshotInstall(install) => (install.group, install.to),
-        request::Body::HandOver(hand_over) => (hand_over.group, hand_over.to),
-        request::Body::ReadIndex(ask) => (ask.group, ask.to),
-        _ => return Err(Error::internal("the request is not a Raft message")),
-    };
-    let absent = || {
-        Error::new(Kind::Unavailable, "the replica is not on this node")
-            .with("group", group)
-            .with("replica", to)
-    };
-    if core.storage.log_is_full() && !fits(core, &request) {
-        return Err(Error::new(Kind::StorageFull, "the disk of the replica's node is full")
-            .with("group", group));
-    }
-    match convert::group_id(group)? {
-        GroupId::Metadata => {
-            let metadata = core.metadata.group();
-            match metadata.tag().replica == ReplicaId(to) {
-                true if matches!(request, request::Body::ReadIndex(_)) => {
-                    Ok(Box::pin(async move {
-                        Ok(message::ReadIndexed { index: access::read_index(&metadata).await? }
-                            .into())
-                    }))
-                }
-                true => Ok(metadata.take(request)),
-                false => Err(absent()),
-            }
-        }
-        GroupId::Partition(partition) => {
-            let replica = core.host.replica(partition).ok_or_else(absent)?;
-            match (replica.id() == ReplicaId(to), &request) {
-                (true, request::Body::ReadIndex(_)) => Ok(Box::pin(async move {
-                    let index = replica.read_index().await?;
-                    Ok(message::ReadIndexed { index }.into())
-                })),
-                (true, _) => Ok(replica.group().take(request)),
-                (false, _) => Err(absent()),
-            }
-        }
-    }
-}
-
-/// Whether what a message between replicas brings still fits into a log that gets no more segments. What was
-/// under way when it got full does as a rule, and without it no new leader could be confirmed. Nor could
-/// it without its first entry, which is empty.
-fn fits(core: &Core, request: &request::Body) -> bool {
-    match request {
-        request::Body::Append(append) => {
-            let bytes: usize = append.entries.iter().map(|entry| entry.payload.len()).sum();
-            bytes == 0 || bytes as u64 <= core.storage.log_left()
-        }
-        request::Body::SnapshotChunk(_) => false,
-        _ => true,
     }
 }
 

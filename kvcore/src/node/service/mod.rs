@@ -1,6 +1,7 @@
 //! Request handling.
 //!
 //! - `dispatch` receives requests from links and from the in-process client.
+//! - `raft_messages` delivers those between replicas.
 //! - `kv` executes or forwards key-value requests.
 //! - `transactions` runs two-phase commit.
 //! - `backup` serves backups and restores.
@@ -16,6 +17,7 @@ pub(super) mod dispatch;
 pub(super) mod gateway;
 mod join;
 pub(super) mod kv;
+mod raft_messages;
 pub(super) mod response_quota;
 pub(super) mod transactions;
 mod typed_status;

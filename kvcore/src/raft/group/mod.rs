@@ -1,6 +1,7 @@
 //! `Group`, the handle to one replica of a Raft group: startup, proposals and shutdown.
 //!
 //! - `read_index`: ReadIndex and lease reads.
+//! - `confirm`: leadership confirmation with one message per node.
 //! - `voters`: membership changes.
 //! - `compaction`: log compaction.
 //! - `check_quorum`: stepping down without a quorum.
@@ -10,6 +11,7 @@
 
 pub(super) mod check_quorum;
 pub(super) mod compaction;
+pub(super) mod confirm;
 pub(super) mod idle;
 pub(super) mod read_index;
 pub(super) mod voters;
@@ -138,7 +140,8 @@ impl Group {
             blocking(move || engine.flush()).await?;
         }
         let other = |leader| leader != tag.replica.0;
-        let promised = log.vote()?.filter(|vote| vote.committed && other(vote.leader_id.voted_for));
+        let vote = log.vote()?.inspect(|vote| log.note_vote(vote));
+        let promised = vote.filter(|vote| vote.committed && other(vote.leader_id.voted_for));
         let vote_hold = VoteHold::new(&timers, promised.is_some());
         let network = Network {
             pool,

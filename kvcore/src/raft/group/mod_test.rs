@@ -51,6 +51,8 @@ struct Desk {
     slow: Mutex<Option<mpsc::UnboundedSender<Late>>>,
     /// If there is one, nobody hears what became of an append until whoever listens there says so.
     mute: Mutex<Option<mpsc::UnboundedSender<Taken>>>,
+    /// If set, each answer to a `Confirm` goes there, and is sent when it comes back.
+    confirms: Mutex<Option<mpsc::UnboundedSender<confirm::Intercepted>>>,
 }
 
 /// An append that is taken, and its answer, which goes when it is told to.
@@ -70,6 +72,7 @@ impl Handler for Desk {
                 self.appends.fetch_add(1, Ordering::SeqCst);
                 append.to
             }
+            request::Body::Confirm(asked) => return confirm::answer(self, asked),
             request::Body::AskVote(ask) => ask.to,
             request::Body::SnapshotChunk(chunk) => {
                 self.chunks.fetch_add(1, Ordering::SeqCst);
@@ -503,6 +506,9 @@ async fn a_state_ahead_of_its_log_is_on_disk_before_the_log_goes_on() {
 
 #[path = "catch_up_test.rs"]
 mod catch_up;
+
+#[path = "confirm_test.rs"]
+mod confirm;
 
 #[path = "deferred_test.rs"]
 mod gathering;

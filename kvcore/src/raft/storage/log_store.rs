@@ -6,6 +6,8 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{Stream, TryStreamExt, stream};
@@ -38,6 +40,8 @@ const MEMBERSHIP: u8 = 2;
 pub struct LogStore {
     place: Place,
     fault: Fault,
+    /// The highest term of a vote that is stored or being stored.
+    term: Arc<AtomicU64>,
     /// With who writes: nobody else is to begin a vote or an entry while that one may be about to.
     _hold: Option<Hold>,
 }
@@ -63,7 +67,17 @@ impl LogStore {
     }
 
     fn of(place: Place) -> LogStore {
-        LogStore { place, fault: Fault::default(), _hold: None }
+        LogStore { place, fault: Fault::default(), term: Arc::default(), _hold: None }
+    }
+
+    /// Raises [`highest_term`](LogStore::highest_term).
+    pub(crate) fn note_vote(&self, vote: &Vote) {
+        self.term.fetch_max(vote.leader_id.term, Ordering::SeqCst);
+    }
+
+    /// No vote or acknowledgement of a higher term has left the replica, because each waits for its vote to be stored.
+    pub(crate) fn highest_term(&self) -> u64 {
+        self.term.load(Ordering::SeqCst)
     }
 
     /// The same for who writes, with the right to.
@@ -242,6 +256,7 @@ impl RaftLogStorage<Consensus> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.note_vote(vote);
         let vote = encode_vote(vote);
         if planted(Bug::ForgottenVote) {
             return Ok(());

@@ -61,6 +61,7 @@ bodies! {
     Manage -> Managed,
     Plan -> Planned,
     ReadIndex -> ReadIndexed,
+    Confirm -> Confirmed,
     Quiesce -> Quiesced,
     Check -> Checked,
     Upgrade -> Upgraded,

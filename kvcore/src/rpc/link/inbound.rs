@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::Either;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -14,7 +15,7 @@ use super::{LONGEST_WAIT, Link, usage};
 use crate::rpc::convert;
 use crate::rpc::handler::{Caller, Handler, answer};
 use crate::rpc::message::{Coordinate, Execute, Request, coordinate, execute, request};
-use crate::types::{Budget, Error, Kind, Result, Room};
+use crate::types::{Budget, Consistency, Error, Kind, Result, Room};
 
 /// Requests of each class that one link may have handled at once.
 const REQUESTS: usize = 4096;
@@ -165,6 +166,14 @@ impl Serving {
             .ok_or_else(|| Error::new(Kind::Unsupported, "this process does not serve requests"))?;
         let permit = self.permit(&body, bytes)?;
         let answer = match convert::node_id(request.relay_to) {
+            None if rarely_waits(&body) => {
+                let mut answer = answer(handler.as_ref(), &self.caller, body, timeout).boxed();
+                if let Some(result) = (&mut answer).now_or_never() {
+                    self.link.respond(call, result, &permit);
+                    return Ok(());
+                }
+                Either::Right(answer)
+            }
             None => Either::Left(answer(handler.as_ref(), &self.caller, body, timeout)),
             Some(to) => Either::Right(handler.relay(&self.caller, to, body, timeout)?),
         };
@@ -187,6 +196,7 @@ impl Serving {
             | request::Body::SnapshotChunk(_)
             | request::Body::SnapshotInstall(_)
             | request::Body::ReadIndex(_)
+            | request::Body::Confirm(_)
             | request::Body::Quiesce(_)
             | request::Body::HandOver(_) => (&self.replicas, &self.budgets.replicas),
             request::Body::Execute(Execute {
@@ -220,6 +230,17 @@ impl Serving {
     /// Stops what still runs, and waits until it has stopped.
     pub(crate) async fn stop(mut self) {
         self.tasks.shutdown().await;
+    }
+}
+
+/// Whether a request is usually answered from memory in less time than a task of its own would take.
+fn rarely_waits(body: &request::Body) -> bool {
+    match body {
+        request::Body::Confirm(_) => true,
+        request::Body::Execute(Execute {
+            operation: Some(execute::Operation::Get(get)), ..
+        }) => get.consistency != Consistency::Linearizable.number(),
+        _ => false,
     }
 }
 

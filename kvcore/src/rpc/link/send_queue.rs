@@ -36,6 +36,7 @@ impl Lane {
             request::Body::AskVote(_)
             | request::Body::HandOver(_)
             | request::Body::Ping(_)
+            | request::Body::Confirm(_)
             | request::Body::Quiesce(_) => Lane::Urgent,
             request::Body::Execute(_) => Lane::Clients,
             _ => Lane::Nodes,
@@ -48,6 +49,7 @@ impl Lane {
             reply::Body::Voted(_)
             | reply::Body::HandedOver(_)
             | reply::Body::Pong(_)
+            | reply::Body::Confirmed(_)
             | reply::Body::Quiesced(_) => Lane::Urgent,
             reply::Body::Executed(_) => Lane::Clients,
             reply::Body::BackupReply(reply) if !reply.block.is_empty() => Lane::Clients,

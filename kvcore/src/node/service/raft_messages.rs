@@ -1,0 +1,81 @@
+//! Delivers the messages of other nodes' replicas to the replicas of this node.
+
+use crate::node::admin::access;
+use crate::node::context::Core;
+use crate::rpc::message::{self, request};
+use crate::rpc::{Answer, convert};
+use crate::types::{Error, GroupId, Kind, ReplicaId, Result};
+
+/// A message between replicas goes to the replica it names; its successor here never gets it.
+pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
+    let (group, to) = match &request {
+        request::Body::Append(append) => (append.group, append.to),
+        request::Body::AskVote(ask) => (ask.group, ask.to),
+        request::Body::SnapshotChunk(chunk) => (chunk.group, chunk.to),
+        request::Body::SnapshotInstall(install) => (install.group, install.to),
+        request::Body::HandOver(hand_over) => (hand_over.group, hand_over.to),
+        request::Body::ReadIndex(ask) => (ask.group, ask.to),
+        _ => return Err(Error::internal("the request is not a Raft message")),
+    };
+    let absent = || {
+        Error::new(Kind::Unavailable, "the replica is not on this node")
+            .with("group", group)
+            .with("replica", to)
+    };
+    if core.storage.log_is_full() && !fits(core, &request) {
+        return Err(Error::new(Kind::StorageFull, "the disk of the replica's node is full")
+            .with("group", group));
+    }
+    match convert::group_id(group)? {
+        GroupId::Metadata => {
+            let metadata = core.metadata.group();
+            match metadata.tag().replica == ReplicaId(to) {
+                true if matches!(request, request::Body::ReadIndex(_)) => {
+                    Ok(Box::pin(async move {
+                        Ok(message::ReadIndexed { index: access::read_index(&metadata).await? }
+                            .into())
+                    }))
+                }
+                true => Ok(metadata.take(request)),
+                false => Err(absent()),
+            }
+        }
+        GroupId::Partition(partition) => {
+            let replica = core.host.replica(partition).ok_or_else(absent)?;
+            match (replica.id() == ReplicaId(to), &request) {
+                (true, request::Body::ReadIndex(_)) => Ok(Box::pin(async move {
+                    let index = replica.read_index().await?;
+                    Ok(message::ReadIndexed { index }.into())
+                })),
+                (true, _) => Ok(replica.group().take(request)),
+                (false, _) => Err(absent()),
+            }
+        }
+    }
+}
+
+/// Whether what a message between replicas brings still fits into a log that gets no more segments. What was
+/// under way when it got full does as a rule, and without it no new leader could be confirmed. Nor could
+/// it without its first entry, which is empty.
+fn fits(core: &Core, request: &request::Body) -> bool {
+    match request {
+        request::Body::Append(append) => {
+            let bytes: usize = append.entries.iter().map(|entry| entry.payload.len()).sum();
+            bytes == 0 || bytes as u64 <= core.storage.log_left()
+        }
+        request::Body::SnapshotChunk(_) => false,
+        _ => true,
+    }
+}
+
+/// Says for each leader whether its follower here knows of no later term.
+pub(super) fn confirm(core: &Core, asked: &message::Confirm) -> message::Confirmed {
+    let confirms = |leader: &message::LeaderTerm| {
+        let Ok(GroupId::Partition(partition)) = convert::group_id(leader.group) else {
+            return false;
+        };
+        let replica = core.host.replica(partition);
+        replica.is_some_and(|it| it.id().0 == leader.to && it.group().confirms(leader.term))
+    };
+    message::Confirmed { groups: asked.groups.iter().map(confirms).collect() }
+}

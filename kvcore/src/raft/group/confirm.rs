@@ -1,0 +1,65 @@
+//! Confirms leadership for a linearizable read without a call into openraft.
+//!
+//! A leader of a later term needs the votes of a majority, and each voter raises its `highest_term` before its vote
+//! leaves. So if a majority reports no later term after a read has arrived, no other leader had been elected when it
+//! arrived. `raft::lease` explains why the published membership and the read index can be trusted.
+
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::oneshot;
+
+use super::Group;
+use crate::raft::lease::Held;
+use crate::raft::replication::confirmer::Confirmer;
+use crate::rpc::message::LeaderTerm;
+use crate::types::{Bug, Result, planted};
+
+/// How long a confirmed read waits for its index to be applied.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Group {
+    /// As [`read_index`](Group::read_index), but shares its messages with the node's other groups and renews no lease.
+    /// The index covers every commit that a client or a follower may have learned of.
+    ///
+    /// `None` if the caller must use `read_index`: this replica is not an established leader, the voters are changing, or
+    /// no majority confirms.
+    ///
+    /// # Errors
+    /// As [`applied`](Group::applied).
+    pub async fn confirm(&self, confirmer: &Confirmer) -> Result<Option<u64>> {
+        let Some((held, confirmed)) = self.ask_voters(confirmer) else { return Ok(None) };
+        self.quiescence.note_asked();
+        if !planted(Bug::StaleConfirmation) && confirmed.await.is_err() {
+            return Ok(None);
+        }
+        self.applied(held.index, APPLY_TIMEOUT).await?;
+        Ok(Some(held.index))
+    }
+
+    fn ask_voters(&self, confirmer: &Confirmer) -> Option<(Held, oneshot::Receiver<()>)> {
+        let (held, config) = {
+            let metrics = self.metrics.borrow_watched();
+            let held = self.lease.if_confirmed(&metrics).filter(|_| self.runs(&metrics))?;
+            let config = &metrics.membership_config;
+            let committed = config.log_id() == metrics.committed_membership_config.log_id();
+            (held, committed.then(|| config.clone())?)
+        };
+        let (membership, own) = (config.membership(), self.tag.replica.0);
+        let [voters] = membership.get_joint_config().as_slice() else { return None };
+        if voters.len() < 2 || !voters.contains(&own) || self.log.highest_term() > held.term {
+            return None;
+        }
+        let (group, term) = (self.tag.group.number(), held.term);
+        let others = voters.iter().filter(|voter| **voter != own).filter_map(|&to| {
+            Some((membership.get_node(&to)?.node, LeaderTerm { group, to, term }))
+        });
+        Some((held, confirmer.ask(others, voters.len() / 2)))
+    }
+
+    /// Whether this replica runs and knows of no later term.
+    pub fn confirms(&self, term: u64) -> bool {
+        // The term first: a replica that has stopped may have been started again with another `LogStore`.
+        self.log.highest_term() <= term && self.runs(&self.metrics.borrow_watched())
+    }
+}
