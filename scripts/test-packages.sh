@@ -49,7 +49,7 @@ try_program() { # PROGRAM
 try_dependency() {
     cargo init --quiet --vcs none --name quickstart
     cargo add --quiet kvcore --git "$repository" --rev "$commit"
-    awk '/^```$/ { on = 0 } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
+    awk 'on && /^```$/ { exit } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
     cargo run --quiet >output
     grep -q Vienna output
 }
