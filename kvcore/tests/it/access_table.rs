@@ -132,6 +132,7 @@ const MESSAGES: &[(&str, &str, Needs)] = &[
     ("ask_vote", "{}", Node),
     ("hand_over", "{}", Node),
     ("read_index", "{}", Node),
+    ("confirm", "{}", Node),
     ("quiesce", "{}", Node),
     ("snapshot_chunk", "{}", Node),
     ("snapshot_install", "{}", Node),
