@@ -58,6 +58,8 @@ try_dependency() {
 for route in "$@"; do
     mkdir "$work/$route"
     cd "$work/$route"
+    # Cargo would take the crates that another route has compiled for this one's.
+    rm -rf "$CARGO_TARGET_DIR"/*/.fingerprint/{kvcore,distkv}-*
     case $route in
     wheel) try_python "$root"/dist/package/*.whl ;;
     sdist) try_python "$root"/dist/package/distkv_embedded-*.tar.gz ;;
