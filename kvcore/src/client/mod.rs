@@ -6,7 +6,7 @@
 //!   node.
 //! - `retry` retries until a response or the deadline.
 //! - `batcher` and `send_window` batch writes within and across partitions.
-//! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions.
+//! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions, with `copier`.
 //! - `prefix` counts and deletes by prefix, and `increment` adds to counters.
 //! - `transaction` collects reads and writes for one commit.
 //! - `expiry` writes with TTLs, leases and fences. `lease` and `lock` acquire what `renewal` keeps alive.
@@ -19,6 +19,7 @@
 mod background;
 mod backup;
 mod batcher;
+mod copier;
 mod expiry;
 mod increment;
 mod lease;

@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::copier::Copier;
 use super::operations::{Client, unexpected};
 use super::retry::LONGEST;
 use crate::rpc::message::{self, execute, executed};
@@ -309,10 +310,12 @@ impl Part {
         self.done = !page.more;
         self.bytes = (self.bytes * GROWTH).min(most);
         self.low = page.pairs.len() / 2;
-        self.waiting.extend(page.pairs.into_iter().map(|pair| Waiting {
-            left_out: pair.left_out > 0 && !query.keys_only,
-            pair: detached(&pair),
-        }));
+        self.waiting.extend(
+            page.pairs.iter().zip(detached(&page)).map(|(sent, pair)| Waiting {
+                left_out: sent.left_out > 0 && !query.keys_only,
+                pair,
+            }),
+        );
         Ok(page.consistency)
     }
 
@@ -343,8 +346,8 @@ impl Part {
     /// Puts what was found in the place of the next pair, which is given back.
     fn take_value(&mut self, page: message::Page) -> Option<Pair> {
         let without = self.waiting.pop_front()?;
-        if let Some(pair) = page.pairs.first() {
-            self.waiting.push_front(Waiting { pair: detached(pair), left_out: false });
+        if let Some(pair) = detached(&page).next() {
+            self.waiting.push_front(Waiting { pair, left_out: false });
         }
         Some(without.pair)
     }
@@ -368,13 +371,15 @@ pub(super) fn fetch(
     }
 }
 
-/// A pair copied out of the packet it came in, so that none keeps the others in memory.
-fn detached(pair: &message::Pair) -> Pair {
-    Pair {
-        key: Bytes::copy_from_slice(&pair.key),
-        value: Bytes::copy_from_slice(&pair.value),
+/// The pairs, copied so that none keeps its packet in memory, and no key keeps values there.
+fn detached(page: &message::Page) -> impl Iterator<Item = Pair> {
+    let mut keys = Copier::new(page.pairs.iter().map(|pair| pair.key.len()).sum());
+    let mut values = Copier::new(page.pairs.iter().map(|pair| pair.value.len()).sum());
+    page.pairs.iter().map(move |pair| Pair {
+        key: keys.copy(&pair.key),
+        value: values.copy(&pair.value),
         revision: pair.revision,
-    }
+    })
 }
 
 /// The start and end of the keys that have the prefix and lie in the range.

@@ -12,9 +12,8 @@ use super::replica::Replica;
 use crate::engine::{Family, Item, Measure, Page, View, keys};
 use crate::types::{Error, GroupId, Kind, Result, Revision};
 
-/// Limits of a page that is read on an async thread.
-const SMALL_PAIRS: usize = 128;
-const SMALL_BYTES: usize = 32 * 1024;
+/// The largest page that is read on an async thread: the first page of a scan.
+const SMALL_BYTES: usize = 8 * 1024;
 
 /// A value, and the revision that wrote it.
 pub type Value = (Bytes, Revision);
@@ -104,7 +103,7 @@ impl Moment {
     /// # Errors
     /// As [`get`](Moment::get).
     pub fn page_cached(&self, span: &Span) -> Result<Option<(Vec<Pair>, bool)>> {
-        if span.pairs > SMALL_PAIRS || span.bytes > SMALL_BYTES {
+        if span.bytes > SMALL_BYTES {
             return Ok(None);
         }
         let (range, measure) = self.bounds(span);
