@@ -51,6 +51,8 @@ const IDLE: Duration = Duration::from_secs(5);
 const SMALL: u64 = 512 * 1024;
 /// A stopping node waits this long for its log to be purged, and again for the files to be removed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// A stopping node leaves its log as it is if the flush takes longer.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a purge in progress is checked.
 const POLL: Duration = Duration::from_millis(10);
 /// What a purged log may keep in segments other than the active one, and in spare files.
@@ -130,7 +132,10 @@ pub(crate) async fn before_stop(core: &Core) -> Result<()> {
         return Ok(());
     }
     let engine = core.storage.engine();
-    blocking(move || engine.flush()).await?;
+    match tokio::time::timeout(FLUSH_TIMEOUT, blocking(move || engine.flush())).await {
+        Ok(flushed) => flushed?,
+        Err(_) => return Ok(()),
+    }
     core.groups().iter().for_each(Group::look_for_common);
     if !(exceeds_state(core, held).await && purge(core, STOP_TIMEOUT).await) {
         return Ok(());
