@@ -168,17 +168,10 @@ impl Replica {
     /// `Unavailable` if it does not lead; as [`Group::read_index`].
     pub async fn read_index(&self) -> Result<u64> {
         self.term()?;
-        let index = self.confirm().await?;
+        // Not `confirm`: a follower needs the commit index, because reads here see an entry before it counts as applied.
+        let index = self.barrier.pass().await?;
         self.group.tell(index);
         Ok(index)
-    }
-
-    /// Returns when a linearizable read may go to the engine, with the index that is applied by then.
-    async fn confirm(&self) -> Result<u64> {
-        match self.group.confirm(&self.confirmer).await? {
-            Some(index) => Ok(index),
-            None => self.barrier.pass().await,
-        }
     }
 
     /// The term in which this replica leads, as far as it knows.
@@ -345,12 +338,14 @@ impl Replica {
                 }
             }
         }
-        let confirm = trace_span!(target: "stages", "confirm");
-        match wanted {
-            // Unlike a confirmation, ReadIndex renews the lease.
-            Consistency::Lease => self.barrier.pass().instrument(confirm).await?,
-            _ => self.confirm().instrument(confirm).await?,
+        let confirm = async {
+            // A lease read takes the barrier, which also renews the lease.
+            if wanted == Consistency::Lease || !self.group.confirm(&self.confirmer).await? {
+                self.barrier.pass().await?;
+            }
+            Ok::<_, Error>(())
         };
+        confirm.instrument(trace_span!(target: "stages", "confirm")).await?;
         Ok((look()?, Consistency::Linearizable))
     }
 

@@ -199,13 +199,10 @@ impl Lease {
         self.judge(leader, Instant::now())
     }
 
-    /// What a read must wait for if a quorum confirms the term later. The index covers the writes that this leader has
-    /// acknowledged, so it also serves a follower's read.
+    /// What a read here must wait for, if a quorum confirms the term afterwards.
     pub(super) fn if_confirmed(&self, metrics: &RaftMetrics<Consensus>) -> Option<Held> {
         let leader = Published::of(metrics)?;
-        let noted = self.noted.read();
-        let Held { term, index } = noted.established(leader)?;
-        Some(Held { term, index: index.max(noted.applied?.index) })
+        self.noted.read().established(leader)
     }
 
     /// Whether a quorum has acknowledged what this replica has sent since then as the leader of that term.

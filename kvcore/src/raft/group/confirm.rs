@@ -19,22 +19,23 @@ use crate::types::{Bug, Result, planted};
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Group {
-    /// As [`read_index`](Group::read_index), but shares its messages with the node's other groups and renews no lease.
-    /// The index covers every commit that a client or a follower may have learned of.
+    /// Prepares a linearizable read of this replica: returns true once a majority has confirmed it as the leader, and every
+    /// commit that anybody may have seen is readable here. It shares its messages with the node's other groups and renews
+    /// no lease.
     ///
-    /// `None` if the caller must use `read_index`: this replica is not an established leader, the voters are changing, or
-    /// no majority confirms.
+    /// False if the caller must use [`read_index`](Group::read_index): this replica is not an established leader, the
+    /// voters are changing, or no majority confirms.
     ///
     /// # Errors
     /// As [`applied`](Group::applied).
-    pub async fn confirm(&self, confirmer: &Confirmer) -> Result<Option<u64>> {
-        let Some((held, confirmed)) = self.ask_voters(confirmer) else { return Ok(None) };
+    pub async fn confirm(&self, confirmer: &Confirmer) -> Result<bool> {
+        let Some((held, confirmed)) = self.ask_voters(confirmer) else { return Ok(false) };
         self.quiescence.note_asked();
         if !planted(Bug::StaleConfirmation) && confirmed.await.is_err() {
-            return Ok(None);
+            return Ok(false);
         }
         self.applied(held.index, APPLY_TIMEOUT).await?;
-        Ok(Some(held.index))
+        Ok(true)
     }
 
     fn ask_voters(&self, confirmer: &Confirmer) -> Option<(Held, oneshot::Receiver<()>)> {

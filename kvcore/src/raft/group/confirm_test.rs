@@ -38,7 +38,7 @@ async fn established() -> (Vec<Site>, Confirmer) {
     let timers = timers.unwrap();
     let sites = three_with([timers.clone(), timers.clone(), timers]).await;
     let (confirmer, since) = (Confirmer::new(sites[0].pool.clone(), 2 * PATIENCE), Instant::now());
-    while sites[0].group().confirm(&confirmer).await.unwrap().is_none() {
+    while !sites[0].group().confirm(&confirmer).await.unwrap() {
         assert!(since.elapsed() < PATIENCE, "no read is confirmed");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -46,15 +46,14 @@ async fn established() -> (Vec<Site>, Confirmer) {
 }
 
 #[tokio::test]
-async fn one_silent_follower_delays_no_read_and_the_index_covers_acknowledged_writes() {
+async fn one_silent_follower_delays_no_read() {
     let (sites, confirmer) = established().await;
     let (group, _silent) = (sites[0].group(), intercept(&sites[2]));
     for _ in 0..3 {
         propose(&sites, "write").await;
-        let index = tokio::time::timeout(PATIENCE, group.confirm(&confirmer)).await.unwrap();
-        assert_eq!(index.unwrap(), sites[0].log.state().last.map(|at| at.index));
+        assert!(tokio::time::timeout(PATIENCE, group.confirm(&confirmer)).await.unwrap().unwrap());
     }
-    assert_eq!(sites[1].group().confirm(&confirmer).await.unwrap(), None, "a follower");
+    assert!(!sites[1].group().confirm(&confirmer).await.unwrap(), "a follower");
     close(sites).await;
 }
 
@@ -69,12 +68,12 @@ async fn a_read_does_not_use_a_request_that_was_sent_before_it_arrived() {
     let mut late = [(); 2].map(|()| group.confirm(&confirmer).boxed());
     late.iter_mut().for_each(|read| assert!(read.now_or_never().is_none()));
     release.send(Ok(confirmed)).unwrap();
-    assert!(early.await.unwrap().is_some());
+    assert!(early.await.unwrap());
     let (confirmed, release) = answers.recv().await.unwrap();
     assert_eq!(confirmed.groups, [true], "the reads of a group share one entry");
     release.send(Ok(Confirmed { groups: vec![false] })).unwrap();
     for read in late {
-        assert_eq!(read.await.unwrap(), None);
+        assert!(!read.await.unwrap());
     }
     close(sites).await;
 }
@@ -105,8 +104,8 @@ async fn a_peer_of_an_older_version_is_not_asked_for_every_read() {
         let (_, release) = answers.recv().await.unwrap();
         release.send(Err(Error::new(Kind::Unsupported, "unknown request"))).unwrap();
     };
-    assert_eq!(tokio::join!(group.confirm(&confirmer), refuse).0.unwrap(), None);
-    assert_eq!(group.confirm(&confirmer).await.unwrap(), None);
+    assert!(!tokio::join!(group.confirm(&confirmer), refuse).0.unwrap());
+    assert!(!group.confirm(&confirmer).await.unwrap());
     assert!(answers.is_empty());
     close(sites).await;
 }
