@@ -41,9 +41,14 @@ fn wait_until_it_holds(seat: &Seat, dump: &str) {
 
 /// Stops a node and corrupts its keys. RocksDB rewrites a new table once, and must not be the one that finds the corruption.
 fn corrupt_at_rest(seat: &mut Seat) {
-    seat.ask_to_end("TERM");
-    let flushed = files(&seat.data_dir.join("state"), "sst").remove(0);
-    seat.start();
+    // A healthy follower may not have applied the last entries yet.
+    let flushed = eventually(TIMEOUT, "the keys to be flushed", || {
+        seat.ask_to_end("TERM");
+        let largest = files(&seat.data_dir.join("state"), "sst").remove(0);
+        let bytes = largest.metadata().unwrap().len();
+        seat.start();
+        if bytes > 512 * 1024 { Ok(largest) } else { Err(format!("{bytes} bytes")) }
+    });
     eventually(TIMEOUT, "the table to be compacted", || {
         (!flushed.exists()).then_some(()).ok_or("it exists")
     });
