@@ -155,7 +155,9 @@ class _SetView(Set[_T]):
     `&`, `isdisjoint` and `other - view` are inherited: they test each element of the other operand with `in`.
     """
 
-    _element = staticmethod(_encoded)
+    @staticmethod
+    def _element(given: object) -> object:
+        return _encoded(given)
 
     def _operand(self, other: Any, kind: type = Iterable) -> Any:
         # An operand that is not of `kind` is left for the inherited method to refuse.
