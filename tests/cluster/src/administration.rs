@@ -86,7 +86,7 @@ impl Cluster {
     pub fn hand_on(&self, partitions: u16, turn: usize) -> bool {
         let partitions = usize::from(partitions);
         let partition = PartitionId((turn % partitions) as u16);
-        let seat = &self.seats[(turn + turn / partitions) % self.seats.len()];
+        let seat = &self.seats[(turn % partitions + turn / partitions) % self.seats.len()];
         let leads = || seat.led().is_ok_and(|led| led.contains(&partition));
         if seat.running().is_none() || leads() {
             return false;
