@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -23,7 +24,9 @@ pub fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<_> =
         all.filter(|path| path.extension().is_some_and(|its| its == extension)).collect();
-    files.sort_by_key(|path| std::cmp::Reverse(path.metadata().unwrap().len()));
+    files.sort_by_cached_key(|path| {
+        std::cmp::Reverse(path.metadata().map_or(0, |found| found.len()))
+    });
     files
 }
 
@@ -41,8 +44,13 @@ pub fn damage(path: &Path, part: Range<u64>) {
 /// Flips a bit amid each value that a load with that prefix has written there, and nowhere else: the metadata group's
 /// entries are in the same log, and without them the node could not go on.
 fn damage_values(path: &Path, prefix: &str) {
-    let file = File::options().write(true).open(path).unwrap();
-    let bytes = fs::read(path).unwrap();
+    let mut file = match File::options().read(true).write(true).open(path) {
+        // The running node has freed the segment since it was listed.
+        Err(error) if error.kind() == ErrorKind::NotFound => return,
+        file => file.unwrap(),
+    };
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).unwrap();
     let begins = bytes.windows(prefix.len()).enumerate();
     for (begin, _) in begins.filter(|(_, window)| *window == prefix.as_bytes()) {
         let at = begin + KIB as usize;
