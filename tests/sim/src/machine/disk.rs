@@ -117,10 +117,14 @@ impl File {
         self.pages.entry(number).or_insert_with(|| Box::new([0; PAGE]))
     }
 
-    fn cut(&mut self) {
-        self.size = 0;
-        for (number, page) in std::mem::take(&mut self.pages) {
+    fn truncate(&mut self, size: u64) {
+        self.size = size;
+        for (number, page) in self.pages.split_off(&size.div_ceil(PAGE as u64)) {
             self.stale.entry(number).or_insert(Stale { written: Some(page), given_up: false });
+        }
+        let last = size / PAGE as u64;
+        if self.pages.contains_key(&last) {
+            self.page(last)[size as usize % PAGE..].fill(0);
         }
     }
 
@@ -240,8 +244,9 @@ impl Disk {
         self.add(path, Node::Folder(Folder::default()))
     }
 
-    pub(super) fn empty(&mut self, node: u64) -> Answer<()> {
-        self.file(node).map(File::cut)
+    pub(super) fn set_length(&mut self, node: u64, size: u64) -> Answer<()> {
+        self.grow(node, size)?;
+        self.file(node).map(|file| file.truncate(size))
     }
 
     /// Removes a name. What had it stays for as long as somebody has it open, or the name may come back.

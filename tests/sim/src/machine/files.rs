@@ -108,7 +108,7 @@ fn open_inside(host: HostId, path: &str, flags: c_int) -> Result<c_int, c_int> {
             found => found?,
         };
         if flags & libc::O_TRUNC != 0 {
-            disk.empty(node)?;
+            disk.set_length(node, 0)?;
         }
         Ok::<_, c_int>(machine.things.add(host, Kind::File { node, at: 0, locked: false }))
     })?;
@@ -400,10 +400,9 @@ unsafe extern "C" fn ftruncate64(descriptor: c_int, length: off64_t) -> c_int {
     if !is_ours(descriptor) {
         return unsafe { real!("ftruncate64": fn(c_int, off64_t) -> c_int)(descriptor, length) };
     }
-    assert_eq!(length, 0, "a simulated file can only be truncated to nothing");
     answer(with(|machine| {
         let (host, node) = node_at(machine, descriptor)?;
-        machine.disks[host].empty(node).map(|()| 0)
+        machine.disks[host].set_length(node, length as u64).map(|()| 0)
     })) as c_int
 }
 
