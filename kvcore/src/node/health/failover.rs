@@ -1,10 +1,11 @@
 //! Fast failover: starts elections for the groups that a lost node led.
 //!
-//! The failure is detected once, on the node's link, instead of by each group. In each group the
-//! first reachable successor campaigns as soon as the old leader's lease expires. A single
-//! candidate avoids split votes; Raft's election timers remain as the fallback. A node that lost
-//! only its own link cannot disrupt the group: the others still hear from the leader and reject its
-//! pre-vote (Ongaro's thesis, section 9.6).
+//! The failure is detected once, on the node's link, instead of by each group: the link is lost, or
+//! stays open but silent, as that of a frozen process does. In each group the first reachable
+//! successor campaigns as soon as the old leader's lease expires. A single candidate avoids split
+//! votes; Raft's election timers remain as the fallback. A node that lost only its own link cannot
+//! disrupt the group: the others still hear from the leader and reject its pre-vote (Ongaro's
+//! thesis, section 9.6).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ const REST: Duration = Duration::from_millis(600);
 /// Runs until it is dropped.
 pub(crate) async fn run(core: Arc<Core>) {
     let lease = core.config.timers.election_max;
+    // Two heartbeats more than the lease, because the other voters may have heard from the leader later.
+    let silence = lease + 2 * core.config.timers.heartbeat;
     let mut linked = core.pool.linked();
     let mut lost = BTreeMap::<NodeId, Instant>::new();
     let mut asked = BTreeMap::<GroupId, Instant>::new();
@@ -36,17 +39,24 @@ pub(crate) async fn run(core: Arc<Core>) {
             .map(|node| (*node, lost.get(node).copied().unwrap_or_else(Instant::now)))
             .collect();
         asked.retain(|_, since| since.elapsed() < REST);
-        if lost.is_empty() {
-            // Nothing to wait for but the loss of a link. The channel ends with the node.
-            if linked.changed().await.is_err() {
+        // When each other member counts as failed, unless it is heard from before.
+        let fails_at = |node: &NodeId| match lost.get(node) {
+            Some(since) => Some(*since + lease),
+            None => Some(core.pool.node(*node).last_received()? + silence),
+        };
+        let others = state.members.keys().filter(|node| **node != core.node);
+        let next = others.filter_map(fails_at).min().unwrap_or_else(|| Instant::now() + silence);
+        if next > Instant::now() {
+            // The channel ends with the node.
+            if let Ok(Err(_)) = tokio::time::timeout_at(next, linked.changed()).await {
                 return;
             }
             continue;
         }
-        let expired = |node: &NodeId| lost.get(node).is_some_and(|since| since.elapsed() >= lease);
+        let expired = |node: &NodeId| fails_at(node).is_some_and(|at| at <= Instant::now());
         let mut orphaned = Vec::new();
         let metadata = core.metadata.group().clone();
-        if leader(&core, &metadata).as_ref().is_some_and(expired) && first_of_members(&core) {
+        if leader(&core, &metadata).filter(expired).is_some_and(|it| first_of_members(&core, it)) {
             orphaned.push(metadata);
         }
         for replica in core.host.replicas() {
@@ -75,9 +85,10 @@ fn leader(core: &Core, group: &Group) -> Option<NodeId> {
     (node != core.node).then_some(node)
 }
 
-/// Whether this node is the first of the metadata group's voters that can be reached.
-fn first_of_members(core: &Core) -> bool {
-    let (state, reachable) = (core.state(), core.reachable());
+/// Whether this node is the first of the metadata group's voters that can be reached, the failed leader aside.
+fn first_of_members(core: &Core, leader: NodeId) -> bool {
+    let (state, mut reachable) = (core.state(), core.reachable());
+    reachable.remove(&leader);
     let voters = core.metadata.group().voters().voters;
     state
         .members

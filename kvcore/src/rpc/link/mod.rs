@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Sink, SinkExt, Stream, StreamExt};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -81,6 +82,8 @@ pub(super) struct Link {
     queue: Queue,
     calls: Calls,
     stage: watch::Sender<Stage>,
+    /// When the last packet arrived.
+    received: Mutex<Option<Instant>>,
 }
 
 impl Link {
@@ -91,7 +94,13 @@ impl Link {
             queue: Queue::new(queue_bytes),
             calls: Calls::default(),
             stage: watch::Sender::new(Stage::Opening),
+            received: Mutex::default(),
         })
+    }
+
+    /// When the last packet after the handshake arrived.
+    pub(super) fn last_received(&self) -> Option<Instant> {
+        *self.received.lock()
     }
 
     /// What is under way over its connection.
@@ -355,6 +364,7 @@ where
             Some(Err(error)) => return Ending::new(Kind::Unavailable, error.to_string()),
             None => return Ending::new(Kind::Unavailable, "the peer closed the connection"),
         };
+        *link.received.lock() = Some(Instant::now());
         for Frame { call, body } in packet.frames {
             match body {
                 Some(frame::Body::Request(request)) => serving.take(call, request),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{self, Either};
+use tokio::time::Instant;
 
 use super::Inner;
 use super::slots::Target;
@@ -84,6 +85,13 @@ impl Peer {
     /// Whether the link was lost or could not be opened, and has not come back.
     pub fn is_down(&self) -> bool {
         matches!(&self.0, Way::Remote { pool, target } if pool.slots.lock().is_down(target))
+    }
+
+    /// When the last packet arrived over any open link.
+    pub fn last_received(&self) -> Option<Instant> {
+        let Way::Remote { pool, target } = &self.0 else { return None };
+        let links = pool.slots.lock().open(target);
+        links.iter().filter_map(|link| link.last_received()).max()
     }
 
     /// Whether calls go through another node, because the link is down.

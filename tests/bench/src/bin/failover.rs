@@ -1,8 +1,8 @@
-//! Measures write unavailability after a leader is killed, and write latency during graceful shutdown.
+//! Measures write unavailability after a leader is killed or frozen, and write latency during graceful shutdown.
 //!
 //! Each partition has one sequential writer. Nodes are killed and restarted in turn. The longest gap between
 //! acknowledged writes is recorded per kill and partition, separately for partitions that the victim led. The
-//! nodes are then stopped gracefully, and the slowest write is recorded.
+//! nodes are then frozen with SIGSTOP in turn, and at last stopped gracefully, and the slowest write is recorded.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::print_stdout, clippy::indexing_slicing)]
 
@@ -32,6 +32,9 @@ struct CommandLine {
     /// Kills
     #[arg(long, default_value_t = 60)]
     kills: usize,
+    /// Times that a node is frozen with SIGSTOP
+    #[arg(long, default_value_t = 10)]
+    freezes: usize,
     /// Times that a node is asked to end
     #[arg(long, default_value_t = 10)]
     stops: usize,
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
 
     let mut verdict = Verdict::default();
     kills(&line, &mut cluster, &load, &mut verdict);
+    freezes(&line, &mut cluster, &load, &mut verdict);
     stops(&line, &mut cluster, &load, &mut verdict);
     verdict.code()
 }
@@ -134,6 +138,34 @@ fn kills(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut V
     verdict.at_most("writes that failed", failed as f64, 0.0);
 }
 
+fn freezes(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut Verdict) {
+    let mut longest = vec![];
+    for nth in 0..line.freezes {
+        let victim = nth % NODES;
+        let led = cluster.seats[victim].led().unwrap();
+        assert!(!led.is_empty(), "the victim leads");
+        load.forget();
+        let frozen = Instant::now();
+        cluster.seats[victim].pause();
+        load.wait_until_all_go_on(Instant::now());
+        longest.push(load.gaps(frozen).into_iter().map(|(_, gap)| gap).max().unwrap_or_default());
+        println!(
+            "  freeze {:>2} of {}: writes stopped for {:.2?}",
+            nth + 1,
+            line.freezes,
+            longest[nth]
+        );
+        cluster.seats[victim].wake();
+        wait_for_leaders(cluster, victim, &led);
+    }
+    if line.freezes == 0 {
+        return;
+    }
+    show("the longest pause of each freeze", &mut longest);
+    verdict.at_most("seconds of the worst freeze", at(&longest, 1.0).as_secs_f64(), 2.2);
+    verdict.at_most("writes that failed", load.failed() as f64, 0.0);
+}
+
 fn stops(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut Verdict) {
     let (mut ends, mut back) = (vec![], vec![]);
     for nth in 0..line.stops {
@@ -179,6 +211,10 @@ fn stops(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut V
 /// Starts the victim again, and waits until it has been given back as much to lead.
 fn give_back(cluster: &mut Cluster, victim: usize, led: &BTreeSet<PartitionId>) {
     cluster.seats[victim].start();
+    wait_for_leaders(cluster, victim, led);
+}
+
+fn wait_for_leaders(cluster: &Cluster, victim: usize, led: &BTreeSet<PartitionId>) {
     cluster.wait_even(PATIENCE);
     let seat: &Seat = &cluster.seats[victim];
     eventually(PATIENCE, "it to lead as much as before", || match seat.led()?.len() {
