@@ -7,11 +7,10 @@
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::oneshot;
 
 use super::Group;
 use crate::raft::lease::Held;
-use crate::raft::replication::confirmer::Confirmer;
+use crate::raft::replication::confirmer::{Confirmer, Voter};
 use crate::rpc::message::LeaderTerm;
 use crate::types::{Bug, Result, planted};
 
@@ -29,16 +28,18 @@ impl Group {
     /// # Errors
     /// As [`applied`](Group::applied).
     pub async fn confirm(&self, confirmer: &Confirmer) -> Result<bool> {
-        let Some((held, confirmed)) = self.ask_voters(confirmer) else { return Ok(false) };
+        let Some((held, others)) = self.other_voters() else { return Ok(false) };
         self.quiescence.note_asked();
-        if !planted(Bug::StaleConfirmation) && confirmed.await.is_err() {
+        // With this replica, a majority.
+        let needed = others.len().div_ceil(2);
+        if !planted(Bug::StaleConfirmation) && !confirmer.confirm(others, needed).await {
             return Ok(false);
         }
         self.applied(held.index, APPLY_TIMEOUT).await?;
         Ok(true)
     }
 
-    fn ask_voters(&self, confirmer: &Confirmer) -> Option<(Held, oneshot::Receiver<()>)> {
+    fn other_voters(&self) -> Option<(Held, Vec<Voter>)> {
         let (held, config) = {
             let metrics = self.metrics.borrow_watched();
             let held = self.lease.if_confirmed(&metrics).filter(|_| self.runs(&metrics))?;
@@ -52,10 +53,11 @@ impl Group {
             return None;
         }
         let (group, term) = (self.tag.group.number(), held.term);
-        let others = voters.iter().filter(|voter| **voter != own).filter_map(|&to| {
-            Some((membership.get_node(&to)?.node, LeaderTerm { group, to, term }))
-        });
-        Some((held, confirmer.ask(others, voters.len() / 2)))
+        let others = voters
+            .iter()
+            .filter(|voter| **voter != own)
+            .map(|&to| Some((membership.get_node(&to)?.node, LeaderTerm { group, to, term })));
+        Some((held, others.collect::<Option<_>>()?))
     }
 
     /// Whether this replica runs and knows of no later term.

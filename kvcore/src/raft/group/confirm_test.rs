@@ -58,8 +58,28 @@ async fn one_silent_follower_delays_no_read() {
 }
 
 #[tokio::test]
+async fn either_follower_may_fall_silent_after_it_was_the_fastest() {
+    for silent in [1, 2] {
+        let (sites, confirmer) = established().await;
+        let group = sites[0].group();
+        for _ in 0..10 {
+            assert!(group.confirm(&confirmer).await.unwrap());
+        }
+        let _silent = intercept(&sites[silent]);
+        for _ in 0..3 {
+            assert!(
+                tokio::time::timeout(PATIENCE, group.confirm(&confirmer)).await.unwrap().unwrap()
+            );
+        }
+        close(sites).await;
+    }
+}
+
+#[tokio::test]
 async fn a_read_does_not_use_a_request_that_was_sent_before_it_arrived() {
-    let (mut sites, confirmer) = established().await;
+    let (mut sites, _) = established().await;
+    // It knows no round-trip times, so it asks all voters at the first poll.
+    let confirmer = Confirmer::new(sites[0].pool.clone(), 2 * PATIENCE);
     sites[2].stop().await;
     let (group, mut answers) = (sites[0].group(), intercept(&sites[1]));
     let mut early = group.confirm(&confirmer).boxed();

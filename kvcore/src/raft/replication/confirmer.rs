@@ -1,7 +1,8 @@
 //! Sends the leadership confirmations of all of a node's groups, with one `Confirm` in flight per peer.
 //!
 //! A read joins the queue of each peer that it needs, so it uses only requests sent after it arrived. It completes on its
-//! own group's majority, so a slow peer delays only reads that cannot do without it.
+//! own group's majority. If enough peers have answered quickly of late, only those are asked at first, and the others
+//! after [`HEDGE`]. So a slow peer delays the reads that can do without it by that much, once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +20,13 @@ use crate::types::{Kind, NodeId, Result};
 const QUEUE: usize = 16 * 1024;
 /// How long a peer of a version without `Confirm` is not asked again.
 const UNSUPPORTED: Duration = Duration::from_secs(10);
+/// How long a read waits for the fastest peers before it asks the others too.
+const HEDGE: Duration = Duration::from_millis(4);
+/// How long a measured round-trip time is used. After that, all voters are asked and measured.
+const MEASUREMENT: Duration = Duration::from_secs(1);
+
+/// Another voter's node, and the question for it.
+pub(crate) type Voter = (NodeId, LeaderTerm);
 
 /// The confirmations of one node. Cheap to clone.
 #[derive(Clone)]
@@ -36,6 +44,18 @@ struct Queue {
     /// Whether a task sends for this queue. It ends when the queue is empty.
     sending: bool,
     unsupported_until: Option<Instant>,
+    /// When the request in flight was sent.
+    sent: Option<Instant>,
+    /// When the last request ended, and how long it took. A failure or refusal counts as endless.
+    measured: Option<(Instant, Duration)>,
+}
+
+impl Queue {
+    /// The expected round-trip time, if there is a recent measurement.
+    fn round_trip(&self, now: Instant) -> Option<Duration> {
+        let (_, took) = self.measured.filter(|(at, _)| now < *at + MEASUREMENT)?;
+        Some(took.max(self.sent.map_or(Duration::ZERO, |sent| now - sent)))
+    }
 }
 
 struct Read {
@@ -72,21 +92,38 @@ impl Confirmer {
         Confirmer(Arc::new(Inner { pool, timeout, peers: Mutex::default() }))
     }
 
-    /// Asks the voters. The result arrives when `needed` of them have confirmed, and fails within two timeouts otherwise.
-    /// To be called inside the runtime.
-    pub(crate) fn ask(
-        &self,
-        voters: impl Iterator<Item = (NodeId, LeaderTerm)>,
-        needed: usize,
-    ) -> oneshot::Receiver<()> {
-        let (reached, confirmed) = oneshot::channel();
+    /// Whether `needed` of the voters confirm. Fails within two timeouts and the hedge delay otherwise.
+    pub(crate) async fn confirm(&self, mut voters: Vec<Voter>, needed: usize) -> bool {
+        let (reached, mut confirmed) = oneshot::channel();
         let quorum = Arc::new(Mutex::new(Quorum { missing: needed, reached: Some(reached) }));
-        for (node, leader) in voters {
+        let first = if self.rank(&mut voters, needed) { needed } else { voters.len() };
+        let (first, others) = voters.split_at(first.min(voters.len()));
+        self.ask(first, &quorum);
+        if !others.is_empty() {
+            if let Ok(confirmed) = tokio::time::timeout(HEDGE, &mut confirmed).await {
+                return confirmed.is_ok();
+            }
+            self.ask(others, &quorum);
+        }
+        drop(quorum);
+        confirmed.await.is_ok()
+    }
+
+    /// Sorts the voters by round-trip time. Returns whether all times are known, and the `needed` best are short.
+    fn rank(&self, voters: &mut [Voter], needed: usize) -> bool {
+        let (peers, now) = (self.0.peers.lock(), Instant::now());
+        let round_trip = |(node, _): &Voter| peers.get(node)?.round_trip(now);
+        voters.sort_unstable_by_key(round_trip);
+        // An unknown time sorts first.
+        voters.iter().take(needed).all(|voter| round_trip(voter).is_some_and(|it| it <= HEDGE / 2))
+    }
+
+    fn ask(&self, voters: &[Voter], quorum: &Arc<Mutex<Quorum>>) {
+        for &(node, leader) in voters {
             if self.enqueue(node, Read { leader, quorum: quorum.clone() }) {
                 tokio::spawn(self.clone().send(node));
             }
         }
-        confirmed
     }
 
     /// Returns whether the queue needs a task.
@@ -110,11 +147,15 @@ impl Confirmer {
             if reads.is_empty() {
                 continue;
             }
-            if let Err(error) = self.exchange(node, reads).await
-                && error.kind() == Kind::Unsupported
-            {
-                let until = Some(Instant::now() + UNSUPPORTED);
-                self.0.peers.lock().entry(node).or_default().unsupported_until = until;
+            let sent = Instant::now();
+            self.0.peers.lock().entry(node).or_default().sent = Some(sent);
+            let all_confirmed = self.exchange(node, reads).await;
+            let (mut peers, now) = (self.0.peers.lock(), Instant::now());
+            let queue = peers.entry(node).or_default();
+            let took = if matches!(all_confirmed, Ok(true)) { now - sent } else { Duration::MAX };
+            (queue.sent, queue.measured) = (None, Some((now, took)));
+            if all_confirmed.is_err_and(|error| error.kind() == Kind::Unsupported) {
+                queue.unsupported_until = Some(now + UNSUPPORTED);
             }
         }
     }
@@ -127,14 +168,15 @@ impl Confirmer {
         queue.sending.then(|| std::mem::take(&mut queue.reads))
     }
 
-    async fn exchange(&self, node: NodeId, mut reads: Vec<Read>) -> Result<()> {
+    /// Returns whether the peer confirmed every group.
+    async fn exchange(&self, node: NodeId, mut reads: Vec<Read>) -> Result<bool> {
         reads.sort_unstable_by_key(|Read { leader, .. }| (leader.group, leader.to, leader.term));
         let by_group = || reads.chunk_by(|one, other| one.leader == other.leader);
         let groups = by_group().filter_map(|reads| Some(reads.first()?.leader)).collect();
         let answer = self.0.pool.node(node).call(Confirm { groups }.into(), self.0.timeout);
         let Confirmed { groups } = answer.await?.try_into()?;
-        let confirmed = by_group().zip(groups).filter(|(_, confirmed)| *confirmed);
+        let confirmed = by_group().zip(&groups).filter(|(_, confirmed)| **confirmed);
         confirmed.flat_map(|(reads, _)| reads).for_each(Read::confirm);
-        Ok(())
+        Ok(!groups.contains(&false))
     }
 }
