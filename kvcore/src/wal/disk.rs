@@ -16,8 +16,9 @@ use crate::types::{Bug, planted};
 /// What the operating system counts a file's blocks in, in bytes.
 const BLOCK_BYTES: u64 = 512;
 
-/// Zeroes are written in portions of at most this many bytes.
-const PORTION: usize = 1 << 20;
+/// Zeroes are written in portions of at most this many bytes. Linux sizes the page cache's folios by the write, and each later
+/// append and sync goes through all blocks of its folio.
+const PORTION: usize = 64 << 10;
 
 /// A file system. Thread-safe; names are durable only after [`Disk::sync_dir`].
 pub trait Disk: Send + Sync + fmt::Debug {
