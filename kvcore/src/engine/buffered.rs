@@ -6,7 +6,7 @@
 //! only the last write of each key. Most per-group bookkeeping never leaves the buffer.
 //!
 //! Tables are flushed whole and in order, so a crash still leaves a prefix of the writes. A view
-//! overlays the unflushed tables on the underlying engine.
+//! overlays the unflushed tables on the underlying engine. Point reads also use a `read_cache`.
 
 use std::fmt;
 use std::ops::Range;
@@ -21,6 +21,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::memtable::{Frozen, Memtable};
 use super::overlay::Covered;
+use super::read_cache::ReadCache;
 use super::{Batch, Engine, Family, Part, Ranges, Run, Runs, View, patiently};
 use crate::types::{Error, Kind, Result};
 
@@ -51,8 +52,8 @@ struct Shared<E> {
 struct Tables {
     /// Takes all writes.
     newest: Memtable,
-    /// One that was handed down, for the next.
-    spare: Option<Memtable>,
+    /// Holds the table that takes writes next.
+    cache: ReadCache,
     /// Those that are to be handed down, the oldest first.
     full: Vec<Arc<Frozen>>,
     /// Why that was refused the last time.
@@ -63,7 +64,7 @@ impl Tables {
     /// Has the next table take the place of the newest.
     fn turn(&mut self) {
         if !self.newest.is_empty() {
-            let next = self.spare.take().unwrap_or_default();
+            let next = self.cache.take_table();
             let full = std::mem::replace(&mut self.newest, next).freeze();
             self.full.push(Arc::new(full));
         }
@@ -115,11 +116,33 @@ impl<E: Engine> BufferedEngine<E> {
         }
     }
 
-    /// The last write to a key, if it is still in a memtable.
-    fn buffered(&self, family: Family, key: &[u8]) -> Option<Option<Bytes>> {
-        let tables = self.shared.tables.read();
-        let full = || tables.full.iter().rev().find_map(|full| full.get(family, key));
-        tables.newest.get(family, key).or_else(full).map(|value| value.map(Bytes::copy_from_slice))
+    /// Reads a key from the memtables, the read cache or, with `below`, the underlying engine. `None` if `below` returns
+    /// that.
+    fn read(
+        &self,
+        family: Family,
+        key: &[u8],
+        below: impl FnOnce(&E) -> Result<Option<Option<Bytes>>>,
+    ) -> Result<Option<Option<Bytes>>> {
+        let ticket = {
+            let tables = self.shared.tables.read();
+            let full = || tables.full.iter().rev().find_map(|full| full.get(family, key));
+            let buffered = tables.newest.get(family, key).or_else(full);
+            match buffered.map_or_else(|| tables.cache.get(family, key), Ok) {
+                Ok(value) => return Ok(Some(value.map(Bytes::copy_from_slice))),
+                Err(ticket) => ticket,
+            }
+        };
+        let found = below(&self.shared.engine)?;
+        if let Some(value) = found.as_ref().map(Option::as_deref)
+            && ReadCache::takes(family, key, value)
+            && let Some(mut tables) = self.shared.tables.try_write()
+            // While tables wait, the cache must not grow: each turn would add its memory to theirs.
+            && tables.full.is_empty()
+        {
+            tables.cache.insert(ticket, key, value, self.shared.table_bytes);
+        }
+        Ok(found)
     }
 }
 
@@ -145,6 +168,7 @@ impl<E: Engine> Shared<E> {
             let write = || self.engine.write_all(&mut oldest.operations(), oldest.weight());
             let written = patiently(patience, write);
             let mut tables = self.tables.write();
+            tables.cache.invalidate();
             tables.refused = written.as_ref().err().map(Error::again);
             written?;
             tables.full.retain(|table| !Arc::ptr_eq(table, &oldest));
@@ -152,7 +176,9 @@ impl<E: Engine> Shared<E> {
             // Some view may still have it.
             if let Some(table) = Arc::into_inner(oldest) {
                 let emptied = table.emptied();
-                self.tables.write().spare = Some(emptied);
+                let previous = self.tables.write().cache.replace_table(emptied);
+                // Freed outside the lock.
+                drop(previous);
             }
         }
     }
@@ -168,9 +194,18 @@ impl<E: Engine> Shared<E> {
     /// Has the engine below begin anew, and forgets what it was not given before.
     fn renew(&self, renew: impl FnOnce(&E) -> Result<()>) -> Result<()> {
         let _alone = self.handing.lock();
-        renew(&self.engine)?;
-        *self.tables.write() = Tables::default();
+        self.change_below(renew)?;
+        let mut tables = self.tables.write();
+        (tables.newest, tables.full, tables.refused) = Default::default();
         Ok(())
+    }
+
+    /// Makes a change to the underlying engine that does not pass through the memtables.
+    fn change_below(&self, change: impl FnOnce(&E) -> Result<()>) -> Result<()> {
+        self.tables.write().cache.suspend();
+        let changed = change(&self.engine);
+        self.tables.write().cache.resume();
+        changed
     }
 }
 
@@ -195,14 +230,11 @@ impl<E: Engine> fmt::Debug for BufferedEngine<E> {
 
 impl<E: Engine> Engine for BufferedEngine<E> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
-        self.buffered(family, key).map_or_else(|| self.shared.engine.get(family, key), Ok)
+        Ok(self.read(family, key, |engine| engine.get(family, key).map(Some))?.flatten())
     }
 
     fn get_cached(&self, family: Family, key: &[u8]) -> Result<Option<Option<Bytes>>> {
-        match self.buffered(family, key) {
-            None => self.shared.engine.get_cached(family, key),
-            found => Ok(found),
-        }
+        self.read(family, key, |engine| engine.get_cached(family, key))
     }
 
     fn get_persisted(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
@@ -213,7 +245,7 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         if batch.has_ranges() {
             // Nobody else writes into a range that is being deleted, so nothing comes in between.
             self.shared.hand_down_all(Duration::ZERO)?;
-            return self.shared.engine.write(batch);
+            return self.shared.change_below(|engine| engine.write(batch));
         }
         let mut tables = self.shared.tables.write();
         let refused = tables.refused(self.shared.table_bytes);
@@ -274,6 +306,10 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         self.shared.engine.flush()
     }
 
+    fn wants_flush(&self) -> bool {
+        self.shared.engine.wants_flush()
+    }
+
     fn export(&self, view: Arc<dyn View>, ranges: Ranges, dir: &Path) -> Runs {
         self.shared.engine.export(view, ranges, dir)
     }
@@ -287,7 +323,7 @@ impl<E: Engine> Engine for BufferedEngine<E> {
     ) -> Result<()> {
         // Nobody else writes into the ranges, so nothing that hides what is imported can come.
         self.shared.hand_down_all(CATCHING_UP)?;
-        self.shared.engine.import_after(ranges, runs, last, sound)
+        self.shared.change_below(|engine| engine.import_after(ranges, runs, last, sound))
     }
 
     /// Counts what the engine below has.

@@ -111,3 +111,113 @@ fn an_engine_that_is_opened_anew_has_nothing_in_memory() {
     engine.write(&put("later", "")).unwrap();
     engine.flush().unwrap();
 }
+
+/// Each change reaches the engine below by another route.
+#[test]
+fn the_read_cache_serves_no_outdated_value() {
+    let engine = memory(1000);
+    let get = || engine.get(Family::Data, b"key").unwrap();
+    let cached = || engine.shared.tables.read().cache.get(Family::Data, b"key").is_ok();
+    let check = |expected: Option<&'static str>| {
+        for _ in 0..2 {
+            assert_eq!(get(), expected.map(Bytes::from));
+        }
+    };
+    let all = || vec![(Family::Data, vec![]..vec![0xFF])];
+    check(None);
+    assert!(cached());
+    engine.write(&put("key", "buffered")).unwrap();
+    check(Some("buffered"));
+    engine.flush().unwrap();
+    check(Some("buffered"));
+    assert!(cached());
+    engine.import(&all(), &[], &put("key", "imported")).unwrap();
+    check(Some("imported"));
+    let mut erasure = Batch::new();
+    erasure.delete_range(Family::Data, vec![]..vec![0xFF]);
+    engine.write(&erasure).unwrap();
+    check(None);
+}
+
+#[test]
+fn a_read_that_a_flush_overtook_is_not_cached() {
+    let engine = memory(1000);
+    let overtaken = engine.read(Family::Data, b"key", |below| {
+        let found = below.get_cached(Family::Data, b"key");
+        engine.write(&put("key", "new")).unwrap();
+        engine.flush().unwrap();
+        found
+    });
+    assert_eq!(overtaken.unwrap(), Some(None));
+    assert_eq!(engine.get(Family::Data, b"key").unwrap().unwrap(), "new");
+}
+
+#[test]
+fn the_read_cache_stays_within_one_table() {
+    let engine = memory(1000);
+    let cached =
+        |key: u32| engine.shared.tables.read().cache.get(Family::Data, &key.to_be_bytes()).is_ok();
+    for key in 0..1000_u32 {
+        engine.get(Family::Data, &key.to_be_bytes()).unwrap();
+        assert!(cached(key));
+    }
+    assert!((0..1000).filter(|key| cached(*key)).count() < 1000 / 40);
+}
+
+#[test]
+fn the_read_cache_does_not_grow_while_tables_wait() {
+    let stalled = Guarded::by(|| Err(Error::new(Kind::Overloaded, "behind")));
+    let engine = BufferedEngine::new(stalled, 1000).unwrap();
+    engine.write(&put("key", "value")).unwrap();
+    engine.view().unwrap();
+    assert_eq!(engine.get(Family::Data, b"other").unwrap(), None);
+    assert!(engine.shared.tables.read().cache.get(Family::Data, b"other").is_err());
+}
+
+#[test]
+fn a_cached_page_includes_a_small_table_and_gives_up_on_a_large_one() {
+    use crate::engine::Page;
+
+    struct Cached(Arc<dyn View>);
+    impl View for Cached {
+        fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
+            self.0.get(family, key)
+        }
+
+        fn page(&self, _: Family, _: Range<Vec<u8>>, _: bool, _: Measure) -> Result<Page> {
+            panic!("a cached read must not block")
+        }
+
+        fn page_cached(
+            &self,
+            family: Family,
+            range: Range<Vec<u8>>,
+            reverse: bool,
+            measure: Measure,
+        ) -> Result<Option<Page>> {
+            self.0.page(family, range, reverse, measure).map(Some)
+        }
+    }
+    let below = MemoryEngine::new(usize::MAX);
+    below.write(&put("a", "below")).unwrap();
+    below.write(&put("b", "below")).unwrap();
+    let keys = |unrelated: u32| {
+        let mut changes = Memtable::default();
+        changes.set(Family::Data, b"a", None);
+        changes.set(Family::Data, b"c", Some(b"above"));
+        (0..unrelated).for_each(|key| changes.set(Family::Data, &key.to_be_bytes(), None));
+        let view = Covered {
+            changes: Arc::new(changes.freeze()),
+            below: Arc::new(Cached(below.view().unwrap())),
+        };
+        let page = view.page_cached(
+            Family::Data,
+            b"a".to_vec()..b"z".to_vec(),
+            false,
+            Measure::of(9, 999),
+        );
+        Some(page.unwrap()?.items.into_iter().map(|item| item.key).collect::<Vec<_>>())
+    };
+    assert_eq!(keys(0).unwrap(), ["b", "c"]);
+    assert_eq!(keys(10_000), None);
+}

@@ -90,7 +90,8 @@ impl Memtable {
         }
     }
 
-    fn set(&mut self, family: Family, key: &[u8], value: Option<&[u8]>) {
+    /// Records a value, or that the key has none.
+    pub(super) fn set(&mut self, family: Family, key: &[u8], value: Option<&[u8]>) {
         let Memtable { bytes, index } = self;
         let hash = xxh3_64_with_seed(key, index.seed);
         let entries = match family {
@@ -135,6 +136,13 @@ impl Memtable {
         self.index.data.is_empty() && self.index.meta.is_empty()
     }
 
+    /// Removes all entries and keeps the memory.
+    pub(super) fn clear(&mut self) {
+        self.bytes.clear();
+        self.index.data.clear();
+        self.index.meta.clear();
+    }
+
     /// The table as it is, for good.
     pub(super) fn freeze(self) -> Frozen {
         let (data, meta) = (OnceLock::new(), OnceLock::new());
@@ -161,6 +169,11 @@ impl Frozen {
     /// As [`Memtable::weight`].
     pub(super) fn weight(&self) -> usize {
         self.weight
+    }
+
+    /// The number of changed keys.
+    pub(super) fn len(&self) -> usize {
+        self.index.data.len() + self.index.meta.len()
     }
 
     fn sorted(&self, family: Family) -> &[Entry] {
@@ -202,11 +215,9 @@ impl Frozen {
 
     /// A table without entries that has the memory of this one: memory that was never touched is slow to write to.
     pub(super) fn emptied(self) -> Memtable {
-        let Frozen { mut bytes, mut index, .. } = self;
-        bytes.clear();
-        index.data.clear();
-        index.meta.clear();
-        Memtable { bytes, index }
+        let mut table = Memtable { bytes: self.bytes, index: self.index };
+        table.clear();
+        table
     }
 }
 

@@ -26,7 +26,7 @@
 //! - [`memory`]: volatile, within a byte budget.
 //! - `rocks`: on disk, with RocksDB.
 //! - [`single_file`]: replaces `rocks` without the `rocksdb` feature; for small states.
-//! - `buffered`: a write buffer over another engine, built from `memtable` and `overlay`.
+//! - `buffered`: a write buffer over another engine, built from `memtable`, `overlay` and `read_cache`.
 //!
 //! `scratch` keeps changes to a read-only view in memory.
 
@@ -38,6 +38,7 @@ mod memtable;
 mod overlay;
 mod packed;
 mod page;
+mod read_cache;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
 pub mod run;
@@ -220,6 +221,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// `StorageFull` when there is no room for it, `Overloaded` when the disk does not catch up with
     /// earlier writes in time; nothing is lost, and a later call can succeed. `Corruption` or `Internal` when the engine has [failed](Engine::failure).
     fn flush(&self) -> Result<()>;
+
+    /// Whether scans have been slowed by deletions that only a [`flush`](Engine::flush) lets the engine discard. Asking
+    /// resets the answer.
+    fn wants_flush(&self) -> bool {
+        false
+    }
 
     /// Copies what a view holds in these ranges, run by run, on demand: each call of `next` makes the
     /// next run, in the order of the ranges. Any view will do, also one of another engine.

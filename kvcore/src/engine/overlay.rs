@@ -9,7 +9,10 @@ use bytes::Bytes;
 use super::memtable::Frozen;
 use super::page::Filling;
 use super::{Family, Item, Measure, Page, View};
-use crate::types::Result;
+use crate::types::{Error, Result};
+
+/// A table with more changes takes too long to sort and skip on an async thread.
+const FEW_CHANGES: usize = 512;
 
 /// A table of changes, and what lies below it.
 pub(super) struct Covered {
@@ -32,14 +35,44 @@ impl View for Covered {
         reverse: bool,
         measure: Measure,
     ) -> Result<Page> {
+        let below = |range| self.below.page(family, range, reverse, measure).map(Some);
+        let page = self.merged(family, range, reverse, measure, below)?;
+        page.ok_or_else(|| Error::internal("a blocking read returned no page"))
+    }
+
+    fn page_cached(
+        &self,
+        family: Family,
+        range: Range<Vec<u8>>,
+        reverse: bool,
+        measure: Measure,
+    ) -> Result<Option<Page>> {
+        if self.changes.len() > FEW_CHANGES {
+            return Ok(None);
+        }
+        let below = |range| self.below.page_cached(family, range, reverse, measure);
+        self.merged(family, range, reverse, measure, below)
+    }
+}
+
+impl Covered {
+    /// A page of the changes merged with the pages that `read_below` returns; `None` if it returns that.
+    fn merged(
+        &self,
+        family: Family,
+        range: Range<Vec<u8>>,
+        reverse: bool,
+        measure: Measure,
+        read_below: impl Fn(Range<Vec<u8>>) -> Result<Option<Page>>,
+    ) -> Result<Option<Page>> {
         if self.changes.range(family, &range).next().is_none() {
-            return self.below.page(family, range, reverse, measure);
+            return read_below(range);
         }
         let mut page = Filling::new(measure);
         let mut rest = Some(range);
         while let Some(range) = rest {
             // What a page of those below holds is all there is as far as its last key.
-            let below = self.below.page(family, range.clone(), reverse, measure)?;
+            let Some(below) = read_below(range.clone())? else { return Ok(None) };
             let (stretch, next) = match below.items.last().filter(|_| below.more) {
                 Some(last) if reverse => {
                     (last.key.to_vec()..range.end, Some(range.start..last.key.to_vec()))
@@ -57,7 +90,7 @@ impl View for Covered {
             };
             rest = next.filter(|_| !full);
         }
-        Ok(page.page())
+        Ok(Some(page.page()))
     }
 }
 

@@ -1,7 +1,9 @@
 //! One page of scan results. All engines share this size check, so they end a page at the same
 //! pair.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+
+use crate::types::Copier;
 
 /// How much goes onto a page.
 #[derive(Clone, Copy, Debug)]
@@ -48,20 +50,14 @@ pub(super) struct Filling {
     measure: Measure,
     page: Page,
     bytes_left: usize,
-    copies: BytesMut,
+    copies: Copier,
 }
-
-/// Copies of small pairs are made next to each other in pieces of memory of this size: one for each would cost more than
-/// copying. Whoever keeps a pair keeps the piece.
-const PIECE: usize = 8 * 1024;
-/// Pairs of more bytes have their own.
-const SMALL: usize = PIECE / 8;
 
 impl Filling {
     /// An empty page.
     pub(super) fn new(measure: Measure) -> Filling {
         let page = Page { items: Vec::new(), more: false };
-        Filling { measure, page, bytes_left: measure.bytes, copies: BytesMut::new() }
+        Filling { measure, page, bytes_left: measure.bytes, copies: Copier::default() }
     }
 
     /// How many bytes of its value the next pair of the range has on the page; none if it does not belong there, and the
@@ -83,22 +79,10 @@ impl Filling {
 
     /// Adds a copy of a pair that there is room for: its key, what is kept of its value, and how long that is as a whole.
     pub(super) fn copy(&mut self, key: &[u8], head: &[u8], length: usize) {
-        let bytes = key.len() + head.len();
-        let (key, value) = if bytes > SMALL {
-            (Bytes::copy_from_slice(key), Bytes::copy_from_slice(head))
-        } else {
-            if self.copies.capacity() < bytes {
-                // No more than the rest of the page takes, if that is like this one.
-                let pairs = self.measure.items - self.page.items.len();
-                let rest = bytes.saturating_mul(pairs).min(self.bytes_left);
-                self.copies = BytesMut::with_capacity(rest.min(PIECE).max(bytes));
-            }
-            let mut copy = |bytes: &[u8]| {
-                self.copies.extend_from_slice(bytes);
-                self.copies.split().freeze()
-            };
-            (copy(key), copy(head))
-        };
+        // No more than the rest of the page takes, if that is like this pair.
+        let pairs = self.measure.items - self.page.items.len();
+        let rest = (key.len() + head.len()).saturating_mul(pairs).min(self.bytes_left);
+        let (key, value) = (self.copies.copy(key, rest), self.copies.copy(head, rest));
         self.push(Item { key, value, length });
     }
 

@@ -9,6 +9,7 @@
 //!   levels.
 //! - [`clock`]: the injected clock and randomness.
 //! - [`condvar`] and `os`: a fork-safe condition variable and operating system helpers.
+//! - `copier`: copies of small byte strings.
 //! - `injected_bugs`: bugs that test builds can enable.
 //!
 //! Only `os` does I/O, and nothing here needs an async runtime, so tests can construct these values
@@ -22,6 +23,7 @@ pub mod condvar;
 pub mod config;
 pub mod consistency;
 pub mod coordination;
+mod copier;
 pub mod error;
 pub mod expiry;
 pub mod ids;
@@ -39,6 +41,7 @@ pub use clock::{Clock, Entropy, Seam};
 pub use command::{Change, Command, Mutation, Outcome};
 pub use condvar::Condvar;
 pub use consistency::{Consistency, Freshness};
+pub(crate) use copier::Copier;
 pub use error::{Error, Kind, Result};
 pub use ids::{ClusterId, Epoch, GroupId, NodeId, PartitionId, ReplicaId, Revision, SessionId};
 pub use injected_bugs::{Bug, planted};

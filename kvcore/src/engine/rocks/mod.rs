@@ -31,7 +31,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use rocksdb::{
@@ -65,6 +65,8 @@ pub struct RocksEngine {
     backlog: Backlog,
     /// Numbers the imports.
     imports: AtomicU64,
+    /// Set by a scan that had to skip many tombstones while the memtable held many.
+    slowed: Arc<AtomicBool>,
 }
 
 impl RocksEngine {
@@ -96,6 +98,7 @@ impl RocksEngine {
             failure: Failure::default(),
             backlog: Backlog::new(),
             imports: AtomicU64::new(0),
+            slowed: Arc::default(),
         })
     }
 
@@ -261,7 +264,7 @@ impl Engine for RocksEngine {
     }
 
     fn view(&self) -> Result<Arc<dyn View>> {
-        Ok(Arc::new(RocksView::new(Arc::clone(&self.database))))
+        Ok(Arc::new(RocksView::new(Arc::clone(&self.database), self.slowed.clone())))
     }
 
     fn flush(&self) -> Result<()> {
@@ -275,6 +278,10 @@ impl Engine for RocksEngine {
         options.set_wait(true);
         let flushed = self.database.flush_cfs_opt(&[data, meta], &options);
         flushed.map_err(error::on_write)
+    }
+
+    fn wants_flush(&self) -> bool {
+        self.slowed.swap(false, Ordering::Relaxed)
     }
 
     fn export(&self, view: Arc<dyn View>, ranges: Ranges, dir: &Path) -> Runs {

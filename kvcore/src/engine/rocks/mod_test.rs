@@ -491,3 +491,40 @@ fn a_cached_page_does_not_skip_a_long_run_of_deleted_keys() {
         assert_eq!(view.page(Family::Data, all.clone(), reverse, measure).unwrap().items.len(), 1);
     }
 }
+
+#[test]
+fn a_scan_over_many_deleted_keys_leads_to_their_compaction() {
+    let dir = tempdir().unwrap();
+    let engine = RocksEngine::open(dir.path(), RocksOptions::default()).unwrap();
+    let deleted = 2 * options::TOMBSTONES as u32;
+    let (mut puts, mut deletes) = (Batch::new(), Batch::new());
+    (0..=deleted).for_each(|key| puts.put(Family::Data, key.to_be_bytes(), "value"));
+    (0..deleted).for_each(|key| deletes.delete(Family::Data, key.to_be_bytes()));
+    write(&engine, &puts);
+    engine.flush().unwrap();
+    write(&engine, &deletes);
+    let from = |start: u32| start.to_be_bytes().to_vec()..vec![0xFF];
+    let first = |start| {
+        let page =
+            engine.view().unwrap().page(Family::Data, from(start), false, Measure::of(1, 99));
+        assert_eq!(page.unwrap().items[0].key, deleted.to_be_bytes().as_slice());
+    };
+    first(deleted);
+    assert!(!engine.wants_flush(), "that scan skipped nothing");
+    first(0);
+    assert!(engine.wants_flush() && !engine.wants_flush());
+    engine.flush().unwrap();
+    // A cached read gives up after a few tombstones.
+    let since = Instant::now();
+    loop {
+        first(0);
+        let page =
+            engine.view().unwrap().page_cached(Family::Data, from(0), false, Measure::of(1, 99));
+        if page.unwrap().is_some() {
+            break;
+        }
+        assert!(since.elapsed() < PATIENCE, "the tombstones are still there");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    assert!(!engine.wants_flush());
+}

@@ -19,6 +19,9 @@ const TABLES: usize = 4;
 /// asked for, and a merge of any may write all of the state anew.
 const TABLES_MERGED: i32 = 8;
 
+/// A file with this many tombstones, nearly in a row, is compacted at once: scans would have to skip them all.
+pub(super) const TOMBSTONES: usize = 8 * 1024;
+
 /// The cache of a database that is only read from.
 const READING_BYTES: usize = 8 * MIB;
 
@@ -201,6 +204,10 @@ fn families(
     ];
     all.map(|(name, table_bytes)| {
         let mut options = family_of(table_bytes, &files);
+        if name == self::name(Family::Data) {
+            let window = TOMBSTONES + TOMBSTONES / 8;
+            options.add_compact_on_deletion_collector_factory(window, TOMBSTONES, 0.0);
+        }
         special(&mut options);
         ColumnFamilyDescriptor::new(name, options)
     })

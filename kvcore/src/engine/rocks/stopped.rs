@@ -45,7 +45,7 @@ impl StoppedEngine {
 
     /// What is stored. The checksum of all that is read is compared.
     pub fn view(&self) -> Arc<dyn View> {
-        Arc::new(RocksView::new(Arc::clone(&self.database)))
+        Arc::new(RocksView::new(Arc::clone(&self.database), Arc::default()))
     }
 
     /// The files that a family lies in.

@@ -2,12 +2,14 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use rocksdb::properties::NUM_DELETES_ACTIVE_MEM_TABLE;
 use rocksdb::{ReadOptions, ReadTier, SnapshotWithThreadMode};
 use self_cell::self_cell;
 
-use super::options::MIB;
+use super::options::{MIB, TOMBSTONES};
 use super::{Database, error, handle};
 use crate::engine::page::Filling;
 use crate::engine::{BULK_BYTES, Family, Measure, Page, View};
@@ -33,16 +35,27 @@ const READ_AHEAD_BYTES: usize = 2 * MIB;
 
 /// Deleted and overwritten entries that a cached read may skip between two pairs.
 const SKIPPED: u64 = 32;
+/// A read that skips more between two pairs counts as slowed.
+const SKIPPED_SLOWLY: u64 = 512;
 
 /// A snapshot: takes no copy, but keeps the files of its moment from being compacted away.
 pub(super) struct RocksView {
     snapshot: OwnedSnapshot,
+    slowed: Arc<AtomicBool>,
 }
 
 impl RocksView {
-    /// The database at this moment.
-    pub(super) fn new(database: Arc<Database>) -> RocksView {
-        RocksView { snapshot: OwnedSnapshot::new(database, |database| Snapshot::new(database)) }
+    /// The database at this moment. A scan sets `slowed` if a flush would speed it up.
+    pub(super) fn new(database: Arc<Database>, slowed: Arc<AtomicBool>) -> RocksView {
+        let snapshot = OwnedSnapshot::new(database, |database| Snapshot::new(database));
+        RocksView { snapshot, slowed }
+    }
+
+    /// Whether flushing the memtable would trigger a compaction of its tombstones.
+    fn has_unflushed_tombstones(&self) -> Result<bool> {
+        let (database, name) = (self.snapshot.borrow_owner(), NUM_DELETES_ACTIVE_MEM_TABLE);
+        let deletes = database.property_int_value_cf(handle(database, Family::Data)?, name);
+        Ok(deletes.ok().flatten().is_some_and(|deletes| deletes >= TOMBSTONES as u64))
     }
 }
 
@@ -73,6 +86,15 @@ impl View for RocksView {
         } else if measure.bytes >= BULK_BYTES {
             // Reading ahead in every file would read several times the page.
             options.fill_cache(false);
+        } else if family == Family::Data && self.has_unflushed_tombstones()? {
+            let mut bounded = ReadOptions::default();
+            bounded.set_max_skippable_internal_keys(SKIPPED_SLOWLY);
+            match self.iterate(bounded, family, range.clone(), reverse, measure)? {
+                Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
+                    self.slowed.store(true, Ordering::Relaxed);
+                }
+                page => return page.map_err(error::on_read),
+            }
         }
         self.iterate(options, family, range, reverse, measure)?.map_err(error::on_read)
     }

@@ -11,6 +11,7 @@
 //!   by a quarter. It then gets a snapshot.
 //! - A log that has stopped growing and is larger than the state is flushed and purged, so that a
 //!   small store takes little disk space. A cluster's only node also does that when it stops.
+//! - The engine is also flushed when it asks for that, because deleted keys slow its scans.
 //! - On a full disk almost nothing is kept.
 //! - Unreadable entries are purged as soon as the state includes them, because they keep later
 //!   segments from being freed. So are entries that are no longer replicated, because a follower
@@ -101,6 +102,8 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
             sample = (Instant::now(), held);
         }
+        // Asked only when a flush may follow, because asking resets the answer.
+        due |= !full && flushed.elapsed() >= FLUSH && core.storage.engine().wants_flush();
         if (due || !needless.is_empty()) && flushed.elapsed() >= FLUSH {
             let engine = core.storage.engine();
             match tokio::task::spawn_blocking(move || engine.flush()).await {
