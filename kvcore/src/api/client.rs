@@ -13,13 +13,13 @@ use tokio::sync::watch;
 
 use super::fork;
 use super::input;
-use super::op::{Finish, Op};
+use super::op::Op;
 use super::options::{CallOptions, ClientOptions, ScanOptions};
 use super::runtime::{Runtime, enter};
 use super::scan::Scan;
 use super::shared::Participant;
 use super::system;
-use crate::client::{self, Found, Router, Waiter, Way};
+use crate::client::{self, Found, Router, Way};
 use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
 use crate::types::config::Credentials;
 use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision};
@@ -36,7 +36,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn of(found: Found) -> Option<Entry> {
+    pub(super) fn of(found: Found) -> Option<Entry> {
         let (value, revision) = found.value?;
         Some(Entry { value, revision, consistency: found.consistency })
     }
@@ -66,23 +66,6 @@ impl TryFrom<Outcome> for Changed {
             Outcome::Deleted { existed } => Ok(Changed::Deleted { existed }),
             _ => Err(Error::internal("unexpected response type for a write")),
         }
-    }
-}
-
-/// Who waits for what a put came to.
-struct Put {
-    finish: Finish<Revision>,
-    /// The call goes on if the last handle is dropped with it under way.
-    _client: Client,
-}
-
-impl Waiter for Put {
-    fn has_given_up(&self) -> bool {
-        self.finish.is_cancelled()
-    }
-
-    fn tell(self: Box<Self>, outcome: Result<Outcome>) {
-        self.finish.with(outcome.and_then(client::revision));
     }
 }
 
@@ -221,30 +204,13 @@ impl Client {
     pub fn put(&self, key: Bytes, value: Bytes, options: CallOptions) -> Op<Revision> {
         let (condition, timeout) = (options.condition(), self.timeout(&options));
         let (key, value) = match condition {
-            Ok(None) => match self.put_together((key, value), timeout) {
+            Ok(None) => match self.put_batched((key, value), timeout) {
                 Ok(put) => return put,
                 Err(pair) => pair,
             },
             _ => (key, value),
         };
         self.start(move |client| async move { client.put(key, value, condition?, timeout).await })
-    }
-
-    /// A put that shares its call with others, without a task of its own; key and value if it does not.
-    fn put_together(
-        &self,
-        pair: (Bytes, Bytes),
-        timeout: Duration,
-    ) -> std::result::Result<Op<Revision>, (Bytes, Bytes)> {
-        if let Err(error) = self.check_open() {
-            return Ok(Op::ready(Err(error)));
-        }
-        let Some(_inside) = enter(&self.0.handle) else { return Err(pair) };
-        let (put, finish) = Op::joint(&self.0.handle);
-        let waiter = || -> Box<dyn Waiter> { Box::new(Put { finish, _client: self.clone() }) };
-        let sending = self.0.client.put_for(waiter, pair, timeout)?;
-        put.hold(sending);
-        Ok(put)
     }
 
     /// Returns the value and revision of a key, or `None` if it is absent.
@@ -255,6 +221,9 @@ impl Client {
         let (freshness, timeout) = (options.freshness(), self.timeout(&options));
         // It may need nobody but a replica in this process.
         let at_once = self.0.pool.is_none();
+        if !at_once && let Some(get) = self.get_batched(&key, freshness, timeout) {
+            return get;
+        }
         let get = move |client: client::Client| async move {
             Ok(Entry::of(client.get(key, freshness, timeout).await?))
         };
@@ -415,6 +384,11 @@ impl Client {
     /// Completes without an error when `signal` does, or the runtime ends.
     pub(super) fn signal(&self, signal: BoxFuture<'static, ()>) -> Op<()> {
         Op::signal(&self.0.handle, signal)
+    }
+
+    /// The runtime that calls run on.
+    pub(super) fn runtime(&self) -> &Handle {
+        &self.0.handle
     }
 
     pub(super) fn is_forked(&self) -> bool {

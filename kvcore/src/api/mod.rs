@@ -13,12 +13,13 @@
 //! Files: `node` and `client` are the handles, and `shared` opens one directory from several processes;
 //! `administration`, `backup`, `scan`, `transaction`, `update`, `expiry`, `lease`,
 //! `lock` and `watch` add operations;
-//! `op` and `callbacks` deliver results; `options`, `settings`, `settings_table` and `input` define options;
+//! `op`, `batched` and `callbacks` deliver results; `options`, `settings`, `settings_table` and `input` define options;
 //! `runtime`, `system` and `fork` deal with threads and the host process.
 
 mod access;
 mod administration;
 mod backup;
+mod batched;
 mod callbacks;
 mod client;
 mod expiry;

@@ -50,6 +50,14 @@ impl Scan {
     /// # Errors
     /// `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`, `Corruption`, `Internal`.
     pub fn next(&self) -> Op<Vec<Pair>> {
+        // The end needs no task. A call in progress holds the lock until its result is delivered or returned.
+        if self.client.opened().is_ok()
+            && let Ok(scan) = self.scan.try_lock()
+            && scan.is_finished()
+            && self.returned.lock().is_empty()
+        {
+            return Op::ready(Ok(Vec::new()));
+        }
         let (scan, returned) = (Arc::clone(&self.scan), Arc::clone(&self.returned));
         let consistency = Arc::clone(&self.consistency);
         let work = async move {

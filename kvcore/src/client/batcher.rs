@@ -12,12 +12,12 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
-use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::operations::{Client, unexpected};
 use super::retry::{LONGEST, WhenBlocked};
 use super::send_window::Convoys;
+use super::waiter::{Answer, Sending, Waiter};
 use crate::types::{Change, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
 
 /// The most that a batch takes: puts, and bytes of them.
@@ -27,8 +27,6 @@ const BYTES: usize = 64 * 1024;
 const LARGE: usize = 4 * 1024;
 /// How long a batch waits at most for the one before it, and how far the deadlines of its puts lie apart.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// How often it is looked whether somebody has given up who waits without a task, if his put must go alone after all.
-const LOOK: Duration = Duration::from_millis(10);
 
 /// The puts of a client that wait to be sent. Cheap to clone.
 #[derive(Clone, Default)]
@@ -44,7 +42,7 @@ impl Batcher {
         self.closed.send_replace(true);
     }
 
-    async fn unless_closed(&self, sent: impl Future<Output = ()>) {
+    pub(super) async fn unless_closed(&self, sent: impl Future<Output = ()>) {
         let mut closed = self.closed.subscribe();
         tokio::select! {
             () = sent => {}
@@ -64,67 +62,6 @@ struct Queue {
 impl Default for Queue {
     fn default() -> Queue {
         Queue { turn: Arc::new(Semaphore::new(1)), gathering: (Weak::new(), Weak::new()) }
-    }
-}
-
-/// The task that sends a batch. All who wait for it own it together: it ends with the last of them.
-pub struct Sending(AbortHandle);
-
-impl Sending {
-    fn spawn(sent: impl Future<Output = ()> + Send + 'static) -> Arc<Sending> {
-        Arc::new(Sending(tokio::spawn(sent).abort_handle()))
-    }
-}
-
-impl Drop for Sending {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-/// Who waits for what a put came to, and need not be a task for that.
-pub trait Waiter: Send + Sync {
-    /// Whether he does so no more.
-    fn has_given_up(&self) -> bool;
-
-    /// Tells him.
-    fn tell(self: Box<Self>, outcome: Result<Outcome>);
-}
-
-/// Who is told what a put came to.
-enum Answer {
-    /// A task.
-    Task(oneshot::Sender<Result<Outcome>>),
-    /// Somebody else.
-    Waiter(Box<dyn Waiter>),
-}
-
-impl Answer {
-    fn is_closed(&self) -> bool {
-        match self {
-            Answer::Task(task) => task.is_closed(),
-            Answer::Waiter(waiter) => waiter.has_given_up(),
-        }
-    }
-
-    /// Returns when he has given up.
-    async fn closed(&mut self) {
-        match self {
-            Answer::Task(task) => task.closed().await,
-            Answer::Waiter(waiter) => {
-                while !waiter.has_given_up() {
-                    tokio::time::sleep(LOOK).await;
-                }
-            }
-        }
-    }
-
-    fn send(self, outcome: Result<Outcome>) {
-        match self {
-            // Who has given up by now does not ask.
-            Answer::Task(task) => drop(task.send(outcome)),
-            Answer::Waiter(waiter) => waiter.tell(outcome),
-        }
     }
 }
 
@@ -148,7 +85,7 @@ struct Waiting {
     value: Bytes,
     deadline: Instant,
     /// None once he has been told.
-    answer: Option<Answer>,
+    answer: Option<Answer<Outcome>>,
     /// What it takes of the client's bytes in flight.
     _room: Room,
 }
@@ -267,9 +204,9 @@ impl Client {
         let put = Waiting { key, value, deadline, answer, _room: room };
         self.join(partition, put, PATIENCE.min(timeout / 4)).unwrap_or_else(|put| {
             let client = self.clone();
-            Sending::spawn(async move {
+            Sending::spawn(Box::pin(async move {
                 client.batcher.unless_closed(client.send_alone(partition, *put)).await;
-            })
+            }))
         })
     }
 
@@ -300,9 +237,9 @@ impl Client {
         let gathered = Mutex::new(Gathered::new(put));
         let batch = Arc::new(Batch { gathered, full: Notify::new() });
         let (client, turn, puts) = (self.clone(), queue.turn.clone(), batch.clone());
-        let sending = Sending::spawn(async move {
+        let sending = Sending::spawn(Box::pin(async move {
             client.batcher.unless_closed(client.send(partition, turn, puts, patience)).await;
-        });
+        }));
         queue.gathering = (Arc::downgrade(&batch), Arc::downgrade(&sending));
         drop(queues);
         Ok(sending)

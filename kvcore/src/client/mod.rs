@@ -6,7 +6,8 @@
 //!   node.
 //! - `retry` retries until a response or the deadline.
 //! - `batcher` and `send_window` batch writes within and across partitions.
-//! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions, with `copier`.
+//! - `get` reads one key. `read_batcher` and `read_window` batch reads per node. `waiter` serves both batchers.
+//! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions.
 //! - `prefix` counts and deletes by prefix, and `increment` adds to counters.
 //! - `transaction` collects reads and writes for one commit.
 //! - `expiry` writes with TTLs, leases and fences. `lease` and `lock` acquire what `renewal` keeps alive.
@@ -19,14 +20,16 @@
 mod background;
 mod backup;
 mod batcher;
-mod copier;
 mod expiry;
+mod get;
 mod increment;
 mod lease;
 mod lock;
 mod multi_key;
 mod operations;
 mod prefix;
+mod read_batcher;
+mod read_window;
 mod renewal;
 mod restore;
 mod retry;
@@ -35,15 +38,18 @@ mod scan;
 mod send_window;
 mod session;
 mod transaction;
+mod waiter;
 mod watch;
 mod way;
 
-pub use batcher::{Sending, Waiter};
-pub use operations::{Attempt, Client, Found, revision};
+pub use get::Found;
+pub use operations::{Attempt, Client, revision};
+pub use read_batcher::ReadResult;
 pub use renewal::Holder;
 pub use router::Router;
 pub use scan::{Pair, Query, Scan, behind, key_range};
 pub use transaction::Transaction;
+pub use waiter::{Sending, Waiter};
 #[doc(hidden)]
 pub use watch::rewrite_cursor;
 pub use watch::{Event, Watch, WatchQuery};

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
 
-use super::operations::{Attempt, Client, Found, found, unexpected};
+use super::get::{Found, found};
+use super::operations::{Attempt, Client, unexpected};
 use super::retry::LONGEST;
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{

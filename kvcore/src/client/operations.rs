@@ -9,14 +9,16 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::background::Background;
-use super::batcher::{self, Batcher, Sending, Waiter};
+use super::batcher::{self, Batcher};
+use super::read_batcher::ReadBatcher;
 use super::retry::{self, WhenBlocked};
 use super::session::Session;
+use super::waiter::{Sending, Waiter};
 use super::way::Way;
-use crate::rpc::message::{self, execute, executed, reply, request};
+use crate::rpc::message::{self, execute, reply, request};
 use crate::types::{
-    Budget, Change, Command, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome,
-    PartitionId, Result, Revision, Seam, SessionId, Token,
+    Budget, Change, Command, Error, Freshness, Kind, Limits, Mutation, Outcome, PartitionId,
+    Result, Revision, Seam, SessionId, Token,
 };
 
 /// The verbs over a cluster. Cheap to clone; all clones share one session.
@@ -30,16 +32,8 @@ pub struct Client {
     /// How many partitions there are, once that is known.
     partitions: Arc<OnceCell<u16>>,
     pub(super) batcher: Batcher,
+    pub(super) reads: ReadBatcher,
     pub(super) background: Arc<Background>,
-}
-
-/// What a read found, and how it was done.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Found {
-    /// The value with its revision; nothing if the key is absent.
-    pub value: Option<(Bytes, Revision)>,
-    /// As fresh as was wanted, or fresher.
-    pub consistency: Consistency,
 }
 
 /// How a caller numbers a change in a session of his own, so that it is recognized wherever and however often it is sent.
@@ -88,6 +82,7 @@ impl Client {
             in_flight,
             partitions: Arc::default(),
             batcher,
+            reads: ReadBatcher::default(),
             background: Arc::default(),
         }
     }
@@ -163,6 +158,11 @@ impl Client {
         Client { way, batcher: Batcher::default(), background: Arc::default(), ..self.clone() }
     }
 
+    /// As [`by`](Client::by) without its allocations, for a client that only reads: it shares the batches of puts.
+    pub fn reading_by(&self, way: Way) -> Client {
+        Client { way, ..self.clone() }
+    }
+
     /// Makes a change that is numbered by the caller's own session, as for [`put`](Client::put).
     ///
     /// # Errors
@@ -177,27 +177,6 @@ impl Client {
         let _room = self.in_flight.take(mutation.weight())?;
         let partition = mutation.key().and_then(|key| self.partition(key));
         self.command(partition, attempt.command(mutation), timeout).await
-    }
-
-    /// The value of a key with its revision, and how it was read.
-    ///
-    /// # Errors
-    /// `InvalidArgument`, `TooLarge`, `Overloaded`, `Unavailable`, `Timeout`, and what the leader met.
-    pub async fn get(&self, key: Bytes, freshness: Freshness, timeout: Duration) -> Result<Found> {
-        self.limits.check_key(&key)?;
-        let _room = self.in_flight.take(key.len())?;
-        let partition = self.partition(&key);
-        let operation = execute::Operation::Get(message::Get {
-            key,
-            consistency: freshness.consistency.number(),
-            nearest: freshness.nearest,
-        });
-        let execute =
-            message::Execute { operation: Some(operation), ..message::Execute::default() };
-        match self.execute(partition, execute, freshness, timeout).await?.result {
-            Some(executed::Result::Value(value)) => found(value),
-            _ => Err(unexpected()),
-        }
     }
 
     /// Asks any node something that is not about a key. Asked again if the node cannot answer.
@@ -264,7 +243,7 @@ impl Client {
     }
 
     /// The partition of a key, where it matters who is asked.
-    fn partition(&self, key: &[u8]) -> Option<PartitionId> {
+    pub(super) fn partition(&self, key: &[u8]) -> Option<PartitionId> {
         match &self.way {
             Way::Here(_) => None,
             Way::Routed(router) => Some(router.partition(key)),
@@ -306,7 +285,7 @@ impl Client {
         Ok(self.share_for(waiter(), partition, (key, value), room, timeout))
     }
 
-    /// Ends the calls that puts share; whoever waits for them hears `Cancelled`. Ends watches and renewals too.
+    /// Ends batched calls; whoever waits for them hears `Cancelled`. Ends watches and renewals too.
     pub fn close(&self) {
         self.batcher.close();
         self.background.close();
@@ -459,15 +438,8 @@ fn to_send(partition: Option<PartitionId>, command: Command) -> message::Execute
 }
 
 /// Whether somebody else may have to be asked: what the partition itself has answered comes from its leader.
-fn elsewhere(kind: Kind) -> bool {
+pub(super) fn elsewhere(kind: Kind) -> bool {
     matches!(kind, Kind::Unavailable | Kind::Timeout | Kind::Closed | Kind::WrongCluster)
-}
-
-/// What a read found, as it arrives.
-pub(super) fn found(value: message::Value) -> Result<Found> {
-    let consistency = Consistency::from_number(value.consistency)?;
-    let value = value.found.then_some((value.value, value.revision));
-    Ok(Found { value, consistency })
 }
 
 /// The new revision of a key that was put.

@@ -12,9 +12,9 @@ use crate::types::{Error, Kind, Result};
 
 /// The longest the first attempt waits. A node that hangs without losing its link is given up after that. Who needed all
 /// of it gets twice as long the next time: it may be that what is sent takes longer to arrive.
-const ATTEMPT: Duration = Duration::from_secs(2);
+pub(super) const ATTEMPT: Duration = Duration::from_secs(2);
 /// An attempt with less time than this would hardly be answered, and leave open what was clear before.
-const LEAST: Duration = Duration::from_millis(20);
+pub(super) const LEAST: Duration = Duration::from_millis(20);
 /// How long a full disk is no answer yet: the node that has it hands over what it leads.
 const FULL: Duration = Duration::from_secs(1);
 /// The longest pause between attempts, before jitter of up to the same again.
@@ -151,7 +151,16 @@ impl Pauses {
     }
 }
 
-fn again(kind: Kind) -> bool {
+/// Has an error that ended the retries name the caller's timeout, not the part of it that they were given.
+pub(super) fn with_timeout(error: Error, timeout: Duration) -> Error {
+    match again(error.kind()) {
+        true => error.with_replaced("timeout_ms", timeout.min(LONGEST).as_millis()),
+        false => error,
+    }
+}
+
+/// Whether an attempt that failed like this is repeated.
+pub(super) fn again(kind: Kind) -> bool {
     matches!(kind, Kind::Unavailable | Kind::Timeout | Kind::Overloaded)
 }
 

@@ -140,11 +140,24 @@ impl Router {
 
     /// The peer to ask about a partition: its leader if it is known, else anybody.
     pub(super) fn leader(&self, partition: PartitionId) -> Peer {
-        let leader = {
-            let picture = self.0.picture.read();
-            picture.leaders.get(usize::from(partition.0)).copied().flatten()
-        };
-        self.or_anybody(leader)
+        self.or_anybody(self.known_leader(partition))
+    }
+
+    /// The node that leads a partition, if that is known.
+    pub(super) fn known_leader(&self, partition: PartitionId) -> Option<NodeId> {
+        self.0.picture.read().leaders.get(usize::from(partition.0)).copied().flatten()
+    }
+
+    /// The nodes that hold a partition, in turn.
+    pub(super) fn nth_holder(&self, partition: PartitionId, turn: usize) -> Option<NodeId> {
+        let picture = self.0.picture.read();
+        let holders = picture.holders.get(usize::from(partition.0))?;
+        holders.get(turn.checked_rem(holders.len())?).copied()
+    }
+
+    /// Exactly that node.
+    pub(super) fn node(&self, node: NodeId) -> Peer {
+        self.0.pool.node(node)
     }
 
     fn or_anybody(&self, node: Option<NodeId>) -> Peer {

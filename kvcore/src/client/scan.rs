@@ -10,18 +10,22 @@
 //! the value at that time, or skips the key if it was deleted.
 
 use std::cmp::Ordering;
+use std::collections::binary_heap::PeekMut;
 use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use super::copier::Copier;
 use super::operations::{Client, unexpected};
+use super::read_batcher::{ReadResult, Request, Target};
 use super::retry::LONGEST;
+use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
 pub use crate::types::transaction::behind;
 use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, limits};
@@ -70,6 +74,12 @@ pub struct Pair {
     pub revision: u64,
 }
 
+impl Pair {
+    fn of(message::Pair { key, value, revision, .. }: message::Pair) -> Pair {
+        Pair { key, value, revision }
+    }
+}
+
 /// A scan under way. Dropping it ends what it has under way.
 pub struct Scan {
     client: Client,
@@ -96,28 +106,24 @@ struct Part {
     bytes: usize,
     /// Values of more bytes are left out.
     largest: usize,
-    waiting: VecDeque<Waiting>,
+    /// Pairs to be merged. `left_out` is 0 unless the value is still to be fetched.
+    waiting: VecDeque<message::Pair>,
     /// With fewer than that waiting, the next page is fetched.
     low: usize,
     fetching: Option<Fetching>,
 }
 
-/// A pair that waits to be merged.
-struct Waiting {
-    pair: Pair,
-    /// Whether its value is still to be fetched.
-    left_out: bool,
-}
-
 /// A page under way, which is given up when nobody wants it any more.
 struct Fetching {
-    page: JoinHandle<Result<message::Page>>,
+    /// Only waits: a batch or the task does the work.
+    page: BoxFuture<'static, Result<message::Page>>,
+    task: Option<AbortHandle>,
     begun: Instant,
 }
 
 impl Drop for Fetching {
     fn drop(&mut self) {
-        self.page.abort();
+        self.task.iter().for_each(AbortHandle::abort);
     }
 }
 
@@ -139,6 +145,12 @@ impl Scan {
     /// What the last call of [`next`](Scan::next) has let go without handing it over: keys whose values came apart.
     pub fn forgotten(&self) -> &[Pair] {
         &self.forgotten
+    }
+
+    /// Whether [`next`](Scan::next) has nothing more to return.
+    pub fn is_finished(&self) -> bool {
+        let drained = |part: &Part| part.done && part.waiting.is_empty();
+        self.left == 0 || self.parts.as_ref().is_some_and(|parts| parts.iter().all(drained))
     }
 
     /// The next pairs, in order; none at the end. After an error it can be called again, and goes on where it
@@ -189,15 +201,11 @@ impl Scan {
     async fn fill(&mut self, asked: Instant) -> Result<()> {
         loop {
             self.fill_parts(asked).await?;
-            let reverse = self.query.reverse;
-            let parts = self.parts.iter_mut().flatten();
-            let heads = parts
-                .enumerate()
-                .filter_map(|(number, part)| Some((Head::of(number, part, reverse)?, part)));
-            let first = heads.max_by(|(one, _), (other, _)| one.cmp(other));
-            let Some((_, part)) = first.filter(|(_, part)| part.lacks_value()) else {
-                return Ok(());
-            };
+            let parts = self.parts.iter_mut().flatten().filter(|part| !part.waiting.is_empty());
+            let by_key = |one: &&mut Part, other: &&mut Part| one.next_key().cmp(&other.next_key());
+            let first =
+                if self.query.reverse { parts.max_by(by_key) } else { parts.min_by(by_key) };
+            let Some(part) = first.filter(|part| part.lacks_value()) else { return Ok(()) };
             let page = part.fetch_value(&self.client, &self.query).await?;
             self.weakest = self.weakest.max(page.consistency);
             self.forgotten.extend(part.take_value(page));
@@ -228,24 +236,33 @@ impl Scan {
     fn merge(&mut self) -> Vec<Pair> {
         let Some(parts) = &mut self.parts else { return Vec::new() };
         let reverse = self.query.reverse;
-        let heads = parts.iter().enumerate();
+        let waiting: usize = parts.iter().map(|part| part.waiting.len()).sum();
+        let (mut pairs, mut bytes) = (Vec::with_capacity(waiting.min(HANDED_PAIRS)), 0);
+        let heads = parts.iter_mut().enumerate();
         let mut heads: BinaryHeap<Head> =
-            heads.filter_map(|(number, part)| Head::of(number, part, reverse)).collect();
-        let (mut pairs, mut bytes) = (Vec::new(), 0);
+            heads.filter_map(|(number, part)| Head::take(number, part, reverse)).collect();
         while self.left > 0 && pairs.len() < HANDED_PAIRS && bytes < HANDED_BYTES {
-            let Some(Head { number, .. }) = heads.pop() else { break };
-            let Some(part) = parts.get_mut(number).filter(|part| !part.lacks_value()) else {
+            let Some(mut first) = heads.peek_mut().filter(|head| head.pair.left_out == 0) else {
                 break;
             };
-            let Some(Waiting { pair, .. }) = part.waiting.pop_front() else { break };
+            let Some(part) = parts.get_mut(first.number) else { break };
+            let next = Head::take(first.number, part, reverse);
+            // What comes next may lie in its next page.
+            let must_wait = next.is_none() && !part.done;
+            let Head { pair, .. } = match next {
+                Some(next) => std::mem::replace(&mut *first, next),
+                None => PeekMut::pop(first),
+            };
             bytes += pair.key.len() + pair.value.len();
-            pairs.push(pair);
+            pairs.push(Pair::of(pair));
             self.left -= 1;
-            match Head::of(number, part, reverse) {
-                Some(head) => heads.push(head),
-                None if part.done => {}
-                // What comes next may lie in it.
-                None => break,
+            if must_wait {
+                break;
+            }
+        }
+        for Head { pair, number, .. } in heads {
+            if let Some(part) = parts.get_mut(number) {
+                part.waiting.push_front(pair);
             }
         }
         for part in parts.iter_mut() {
@@ -275,13 +292,27 @@ impl Part {
             largest: u32::try_from(self.largest).ok(),
             count_only: false,
         };
+        let begun = Instant::now();
+        // With more parts, the semaphore bounds the pages in flight.
+        if usize::from(self.parts) <= AT_ONCE
+            && let Some(page) = fetch_batched(client, query, &scan)
+        {
+            self.fetching = Some(Fetching { page, task: None, begun });
+            return;
+        }
         let (places, page) = (Arc::clone(places), fetch(client.clone(), query, scan));
         let page = tokio::spawn(async move {
             // Never closed, so it is always had in the end.
             let _place = places.acquire_owned().await;
             page.await
         });
-        self.fetching = Some(Fetching { page, begun: Instant::now() });
+        let task = Some(page.abort_handle());
+        let page = page.map(|fetched| {
+            fetched.map_err(|error| {
+                Error::internal("fetching a page was interrupted").because(error)
+            })?
+        });
+        self.fetching = Some(Fetching { page: page.boxed(), task, begun });
     }
 
     /// About the most that this part may have of the next so many pairs. Keys are spread at random, so its share hardly
@@ -296,32 +327,36 @@ impl Part {
         let Some(Fetching { page, .. }) = &mut self.fetching else { return Ok(None) };
         let fetched = page.await;
         self.fetching = None;
-        let page = fetched
-            .map_err(|error| Error::internal("fetching a page was interrupted").because(error))??;
+        let mut page = fetched?;
         let Some(last) = page.pairs.last() else {
             self.done = true;
             return Ok(page.consistency);
         };
-        if query.reverse {
-            self.end = Some(last.key.clone());
-        } else {
-            self.start = just_behind(&last.key);
+        match (page.more, query.reverse) {
+            (false, _) => {}
+            (true, true) => self.end = Some(last.key.clone()),
+            (true, false) => self.start = just_behind(&last.key),
         }
         self.done = !page.more;
         self.bytes = (self.bytes * GROWTH).min(most);
         self.low = page.pairs.len() / 2;
-        self.waiting.extend(
-            page.pairs.iter().zip(detached(&page)).map(|(sent, pair)| Waiting {
-                left_out: sent.left_out > 0 && !query.keys_only,
-                pair,
-            }),
-        );
+        if query.keys_only {
+            page.pairs.iter_mut().for_each(|pair| pair.left_out = 0);
+        }
+        match self.waiting.is_empty() {
+            true => self.waiting = page.pairs.into(),
+            false => self.waiting.extend(page.pairs),
+        }
         Ok(page.consistency)
     }
 
     /// Whether the value of its next pair is still to be fetched.
     fn lacks_value(&self) -> bool {
-        self.waiting.front().is_some_and(|next| next.left_out)
+        self.waiting.front().is_some_and(|next| next.left_out > 0)
+    }
+
+    fn next_key(&self) -> Option<&Bytes> {
+        self.waiting.front().map(|next| &next.key)
     }
 
     /// Asks for the next pair alone, with its value.
@@ -330,7 +365,7 @@ impl Part {
         client: &Client,
         query: &Query,
     ) -> impl Future<Output = Result<message::Page>> + use<> {
-        let key = self.waiting.front().map(|next| next.pair.key.clone()).unwrap_or_default();
+        let key = self.next_key().cloned().unwrap_or_default();
         let scan = message::Scan {
             partition: self.partition.0.into(),
             end: Some(just_behind(&key)),
@@ -346,10 +381,10 @@ impl Part {
     /// Puts what was found in the place of the next pair, which is given back.
     fn take_value(&mut self, page: message::Page) -> Option<Pair> {
         let without = self.waiting.pop_front()?;
-        if let Some(pair) = detached(&page).next() {
-            self.waiting.push_front(Waiting { pair, left_out: false });
+        if let Some(pair) = page.pairs.into_iter().next() {
+            self.waiting.push_front(message::Pair { left_out: 0, ..pair });
         }
-        Some(without.pair)
+        Some(Pair::of(without))
     }
 }
 
@@ -359,27 +394,36 @@ pub(super) fn fetch(
     query: &Query,
     scan: message::Scan,
 ) -> impl Future<Output = Result<message::Page>> + use<> {
-    let (freshness, timeout) = (query.freshness, query.timeout);
+    let Query { freshness, timeout, .. } = *query;
     let partition = u16::try_from(scan.partition).ok().map(PartitionId);
-    let operation = Some(execute::Operation::Scan(scan));
-    let execute = message::Execute { operation, ..message::Execute::default() };
     async move {
+        let query = Query { freshness, timeout, ..Query::default() };
+        if let Some(page) = fetch_batched(&client, &query, &scan) {
+            return page.await;
+        }
+        let operation = Some(execute::Operation::Scan(scan));
+        let execute = message::Execute { operation, ..message::Execute::default() };
         match client.execute(partition, execute, freshness, timeout).await?.result {
-            Some(executed::Result::Page(page)) => Ok(page),
+            Some(executed::Result::Page(page)) => Ok(convert::detach(page)),
             _ => Err(unexpected()),
         }
     }
 }
 
-/// The pairs, copied so that none keeps its packet in memory, and no key keeps values there.
-fn detached(page: &message::Page) -> impl Iterator<Item = Pair> {
-    let mut keys = Copier::new(page.pairs.iter().map(|pair| pair.key.len()).sum());
-    let mut values = Copier::new(page.pairs.iter().map(|pair| pair.value.len()).sum());
-    page.pairs.iter().map(move |pair| Pair {
-        key: keys.copy(&pair.key),
-        value: values.copy(&pair.value),
-        revision: pair.revision,
-    })
+/// Adds the request for a page to a batch, if it can join one.
+fn fetch_batched(
+    client: &Client,
+    query: &Query,
+    scan: &message::Scan,
+) -> Option<BoxFuture<'static, Result<message::Page>>> {
+    let partition = PartitionId(u16::try_from(scan.partition).ok()?);
+    let target = Target::Page(Box::new(scan.clone()));
+    let request = Request { partition, target, freshness: query.freshness, timeout: query.timeout };
+    let page = client.read_batched(client.class(&request)?, request).map(|result| match result? {
+        ReadResult::Page(page) => Ok(page),
+        ReadResult::Value(_) => Err(unexpected()),
+    });
+    Some(page.boxed())
 }
 
 /// The start and end of the keys that have the prefix and lie in the range.
@@ -393,24 +437,23 @@ pub(super) fn just_behind(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
-/// The next key of a part; the largest is the one that comes first.
+/// The next pair of a part, taken from it for the merge. The largest is the one that comes first.
 #[derive(PartialEq, Eq)]
 struct Head {
-    key: Bytes,
+    pair: message::Pair,
     reverse: bool,
     number: usize,
 }
 
 impl Head {
-    fn of(number: usize, part: &Part, reverse: bool) -> Option<Head> {
-        let key = part.waiting.front()?.pair.key.clone();
-        Some(Head { key, reverse, number })
+    fn take(number: usize, part: &mut Part, reverse: bool) -> Option<Head> {
+        Some(Head { pair: part.waiting.pop_front()?, reverse, number })
     }
 }
 
 impl Ord for Head {
     fn cmp(&self, other: &Head) -> Ordering {
-        let forward = self.key.cmp(&other.key).then(self.number.cmp(&other.number));
+        let forward = self.pair.key.cmp(&other.pair.key).then(self.number.cmp(&other.number));
         if self.reverse { forward } else { forward.reverse() }
     }
 }

@@ -21,7 +21,8 @@ pub struct ReadPools {
     pub scans: Readers,
     /// For reads of many keys.
     pub lookups: Readers,
-    pub(super) gets: Readers,
+    /// For reads of single keys.
+    pub gets: Readers,
     pub(super) apply: Readers,
 }
 

@@ -229,10 +229,7 @@ impl Replica {
                     .await
             }
         };
-        Ok((
-            self.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))?,
-            how,
-        ))
+        Ok((self.parse(stored)?, how))
     }
 
     /// A view for reading these keys, and its consistency level. Unless a stale read is enough, none of the keys is
@@ -287,6 +284,59 @@ impl Replica {
             }
         };
         Ok((Moment::new(Arc::clone(self), view), how))
+    }
+
+    /// Waits until reads here are as fresh as wanted for requests that arrived before the call, and returns their
+    /// consistency level. The state only gains committed entries, so that holds for every later read.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn prove(&self, wanted: Consistency) -> Result<Consistency> {
+        self.look(wanted, || Ok(())).await.map(|((), how)| how)
+    }
+
+    /// Whether a read of the key must wait for a transaction. To be asked after [`prove`](Replica::prove) and before
+    /// the key is read: a lock that is gone by then has left its write in the engine.
+    pub fn is_key_locked(&self, key: &[u8], how: Consistency) -> bool {
+        !self.writers(Access::Read(key), how).is_empty()
+    }
+
+    /// The value of a key as it is stored now. Blocks.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub fn get(&self, key: &[u8]) -> Result<Option<Value>> {
+        let key = keys::data(self.group.tag().group, key);
+        self.parse(self.group.look(|| self.engine.get(Family::Data, &key)))
+    }
+
+    /// As [`get`](Replica::get) without blocking; `None` if the answer is not in memory.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub fn get_cached(&self, key: &[u8]) -> Result<Option<Option<Value>>> {
+        let key = keys::data(self.group.tag().group, key);
+        let cached = self.group.look(|| self.engine.get_cached(Family::Data, &key));
+        cached.transpose().map(|stored| self.parse(stored)).transpose()
+    }
+
+    fn parse(&self, stored: Result<Option<Bytes>>) -> Result<Option<Value>> {
+        self.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))
+    }
+
+    /// A view for reading a page after [`prove`](Replica::prove), unless the read must wait for a transaction.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub fn moment_unless_locked(
+        self: &Arc<Self>,
+        span: &Span,
+        how: Consistency,
+    ) -> Result<Option<Moment>> {
+        if !self.writers(Access::Range(&span.start, span.end.as_deref()), how).is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Moment::new(Arc::clone(self), self.group.look(|| self.engine.view())?)))
     }
 
     /// The transactions that a read must wait for.

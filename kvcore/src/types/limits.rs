@@ -44,6 +44,8 @@ pub const ANSWER_BYTES: usize = 256 * 1024 * 1024;
 pub const PAGE_BYTES: usize = 1024 * 1024;
 /// Maximum pairs per scan page.
 pub const PAGE_PAIRS: usize = 10_000;
+/// Maximum gets and pages in one batch of reads. Part of the wire protocol.
+pub(crate) const READ_BATCH: usize = 256;
 /// The largest message between two processes, in bytes.
 pub const MESSAGE_BYTES: usize = 20 * 1024 * 1024;
 /// Bytes of requests a node holds in flight at once.

@@ -20,6 +20,7 @@ mod nodes;
 mod once;
 mod plain;
 mod protocol;
+mod read_batches;
 mod replica_ids;
 mod replicas;
 mod secure;

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use kvcore::metadata::{Change, Decision};
 use kvcore::raft;
 use kvcore::rpc::message::{
-    Execute, Frame, Packet, Ping, Pong, Reply, Request, frame, reply, request,
+    Execute, Executed, Frame, Packet, Ping, Pong, Reply, Request, executed, frame, read_result,
+    reply, request,
 };
 use kvcore::rpc::{Answer, Caller, Handler, Identity, convert, fuzzing};
 use kvcore::types::{ClusterId, Command, Epoch, Error, Kind, NodeId, Outcome, Result};
@@ -95,6 +96,17 @@ fn read(request: request::Body) -> Result<()> {
 /// Reads a reply as whoever asked does.
 fn hear(reply: reply::Body) -> Result<()> {
     match reply {
+        reply::Body::Executed(Executed {
+            result: Some(executed::Result::ReadResults(all)),
+            ..
+        }) => {
+            for read in all.results {
+                if let Some(read_result::Result::Page(packed)) = read.result {
+                    assert_eq!(convert::pack(&convert::unpack(&packed)?), packed);
+                }
+            }
+            Ok(())
+        }
         reply::Body::Executed(executed) => {
             let outcome = Outcome::try_from(executed)?;
             let again = convert::executed(outcome.clone(), Epoch(1)).unwrap();

@@ -170,7 +170,8 @@ impl Caller {
                     self.note_page(partition, invoked, &found);
                 }
             }
-            10..40 => {
+            10..20 => self.get_together(options),
+            20..40 => {
                 let found = self.client.get(name.clone(), options).wait().map(|entry| {
                     let seen = entry.map_or((0, 0), |entry| (number(&entry.value), entry.revision));
                     self.seen.insert(name, seen);
@@ -204,6 +205,20 @@ impl Caller {
                 let deleted = deleted.map(|found| (Call::Delete(key, Some(found)), None));
                 self.note(partition, invoked, deleted, Some(Call::Delete(key, None)));
             }
+        }
+    }
+
+    /// Gets a few keys concurrently, so that the client batches them.
+    fn get_together(&mut self, options: CallOptions) {
+        let invoked = machine::elapsed();
+        let gets = [(); 4].map(|()| {
+            let partition = self.random.random_range(0..self.keys.len());
+            let key = self.random.random_range(0..KEYS);
+            (partition, key, self.client.get(self.keys[partition][key].clone(), options.clone()))
+        });
+        for (partition, key, get) in gets {
+            let found = get.wait().map(|entry| entry.map_or(0, |entry| number(&entry.value)));
+            self.note(partition, invoked, found.map(|found| (Call::Get(key, found), None)), None);
         }
     }
 

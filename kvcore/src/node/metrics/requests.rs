@@ -75,7 +75,7 @@ impl Requests {
         };
         let requests = counter(
             "distkv_requests_total",
-            "Client requests. Clients send concurrent puts as one batch.",
+            "Client requests. Clients send concurrent puts as one batch, and concurrent gets as one get_many.",
             &["operation"],
         )?;
         let keys =
@@ -123,6 +123,7 @@ impl Requests {
             Body::Execute(execute) => match &execute.operation {
                 Some(Operation::Batch(batch)) => batch.changes.len(),
                 Some(Operation::GetMany(many)) => many.keys.len(),
+                Some(Operation::ReadBatch(batch)) => batch.keys.len(),
                 Some(Operation::Commit(commit) | Operation::CommitExpiring(commit)) => {
                     commit.checks.len() + commit.writes.len()
                 }

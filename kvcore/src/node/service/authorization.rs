@@ -85,7 +85,8 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
             Class::User,
             match &execute.operation {
                 Some(Operation::Get(_)) => "get",
-                Some(Operation::GetMany(_)) => "get_many",
+                Some(Operation::ReadBatch(batch)) if batch.keys.is_empty() => "scan",
+                Some(Operation::GetMany(_) | Operation::ReadBatch(_)) => "get_many",
                 Some(Operation::Scan(scan)) if scan.count_only => "count",
                 Some(Operation::Scan(_)) => "scan",
                 Some(Operation::Put(_)) => "put",
@@ -171,6 +172,10 @@ fn check(rights: &Rights<'_>, request: &Body) -> Result<()> {
         Some(Operation::Get(get)) => covered(Permission::Read, &get.key),
         Some(Operation::GetMany(many)) => {
             many.keys.iter().try_for_each(|key| covered(Permission::Read, key))
+        }
+        Some(Operation::ReadBatch(batch)) => {
+            batch.keys.iter().try_for_each(|key| covered(Permission::Read, key))?;
+            batch.scans.iter().try_for_each(|scan| readable(&scan.start, scan.end.as_deref()))
         }
         Some(Operation::Put(put)) => covered(Permission::Write, &put.key),
         Some(Operation::Delete(delete)) => covered(Permission::Write, &delete.key),

@@ -59,10 +59,10 @@ impl Front {
         Front { client, users: Mutex::default(), handler, budget, scans, serves }
     }
 
-    /// The client, for one call, whose answers take room; of values there may be so much.
+    /// The client for one read, whose answers take room; of values there may be so much.
     fn metered(&self, call: &Call, most: usize) -> (Client, Arc<Meter>) {
         let meter = Arc::new(Meter::new(self.handler.clone(), call.room.clone(), most));
-        (self.client.by(Way::Here(local(meter.clone(), &call.origin))), meter)
+        (self.client.reading_by(Way::Here(local(meter.clone(), &call.origin))), meter)
     }
 
     /// The client that writes on a caller's behalf.

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::reads::read;
 use super::transactions::requests::{require_level, transact};
-use super::{backup, coordination};
+use super::{backup, coordination, read_batch};
 use crate::node::context::Core;
-use crate::partition::{Moment, Replica, Span, Value};
+use crate::partition::Replica;
 use crate::placement::Assignment;
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
-use crate::rpc::message::{self, execute, executed, reply, request};
+use crate::rpc::message::{self, execute, reply, request};
 use crate::types::transaction::{Access, Part};
 use crate::types::{
     Command, Consistency, Error, Freshness, Kind, Limits, Mutation, NodeId, PartitionId, Result,
@@ -24,8 +25,6 @@ use crate::types::{
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
 /// and from there to its leader.
 const HOPS: u32 = 2;
-/// The most that the answer to a request for many keys holds, in bytes, but for its first value.
-const VALUES_BYTES: usize = 4 * 1024 * 1024;
 /// About what a record of the state takes besides key and value, in bytes.
 pub(super) const RECORD: usize = 256;
 
@@ -41,6 +40,7 @@ pub(crate) fn weight(execute: &message::Execute) -> usize {
         }
         Some(execute::Operation::GetMany(many)) => many.keys.iter().map(|key| 64 + key.len()).sum(),
         Some(execute::Operation::Scan(scan)) => scan.bytes.min(limits::PAGE_BYTES as u32) as usize,
+        Some(execute::Operation::ReadBatch(batch)) => read_batch::weight(batch),
         Some(execute::Operation::Increment(increment)) => increment.key.len(),
         Some(
             execute::Operation::Commit(commit)
@@ -148,6 +148,9 @@ fn partition_of(
         Some(execute::Operation::Restore(step)) => {
             named(partitions, step.partition, std::iter::empty())
         }
+        Some(execute::Operation::ReadBatch(_)) => {
+            Err(Error::internal("a batch of reads has no single partition"))
+        }
         None => Err(Error::new(
             Kind::Unsupported,
             "this version does not support the operation; upgrade the node",
@@ -185,16 +188,15 @@ pub(crate) async fn run(
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
+    if let Some(execute::Operation::ReadBatch(batch)) = execute.operation {
+        return Box::pin(read_batch::run(core, batch, room)).await;
+    }
     let begun = Instant::now();
     let partition = partition_of(&core.config.limits, core.state().partitions()?, &execute)?;
     let freshness = freshness(&execute)?;
     let anywhere = freshness.is_some_and(Freshness::anywhere);
     let replica = core.host.replica(partition);
-    let able = |replica: &&Arc<Replica>| {
-        let group = replica.group();
-        group.leads() || anywhere && group.votes()
-    };
-    if let Some(replica) = replica.as_ref().filter(able) {
+    if let Some(replica) = replica.as_ref().filter(|replica| serves(replica, anywhere)) {
         let done = match freshness {
             Some(freshness) => read(core, replica, &execute, freshness, &room).await,
             None => return write(core, replica, execute, room, timeout).await,
@@ -229,6 +231,11 @@ pub(crate) async fn run(
         }
         _ => Err(Error::internal("unexpected reply type for the request")),
     }
+}
+
+/// Whether a replica executes requests itself. With `anywhere`, the request is a read that needs no leader.
+pub(super) fn serves(replica: &Replica, anywhere: bool) -> bool {
+    replica.group().leads() || anywhere && replica.group().votes()
 }
 
 /// That this node is about to end, and has passed nothing on, is its own affair: another one may answer.
@@ -337,103 +344,6 @@ async fn write(
         _ => replica.write_in_turn(command, held, timeout).await?,
     };
     convert::executed(outcome, core.state().epoch())
-}
-
-/// Reads, from any replica that can prove to be as fresh as wanted.
-async fn read(
-    core: &Core,
-    replica: &Arc<Replica>,
-    execute: &message::Execute,
-    freshness: Freshness,
-    room: &Room,
-) -> Result<message::Executed> {
-    let found = find(core, replica, execute, freshness.consistency, room).await;
-    let result = found.map_err(|error| damaged(core, replica, error))?;
-    replica.check_restored()?;
-    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result: Some(result) })
-}
-
-async fn find(
-    core: &Core,
-    replica: &Arc<Replica>,
-    execute: &message::Execute,
-    wanted: Consistency,
-    room: &Room,
-) -> Result<executed::Result> {
-    match &execute.operation {
-        Some(execute::Operation::Get(get)) => {
-            let (found, how) = replica.read(&get.key, wanted).await?;
-            Ok(executed::Result::Value(value(found, how)))
-        }
-        Some(execute::Operation::GetMany(many)) => {
-            let (moment, how) = replica.moment(&many.keys, wanted).await?;
-            // The keys are slices of the packet they came in; they go with it.
-            let keys = many.keys.clone();
-            let values = core.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
-            Ok(executed::Result::Values(message::Values { values }))
-        }
-        Some(execute::Operation::Scan(scan)) => {
-            let largest = if scan.keys_only { Some(0) } else { scan.largest };
-            let span = Span {
-                start: scan.start.clone(),
-                end: scan.end.clone(),
-                reverse: scan.reverse,
-                largest: largest.map_or(usize::MAX, |bytes| bytes as usize),
-                pairs: (scan.pairs as usize).clamp(1, limits::PAGE_PAIRS),
-                bytes: (scan.bytes as usize).min(limits::PAGE_BYTES),
-            };
-            let (asked, (moment, how)) =
-                (span.bytes, replica.moment_for_page(&span, wanted).await?);
-            let (mut pairs, more) = match moment.page_cached(&span)? {
-                Some(page) => page,
-                None => core.host.reads.scans.read(move || moment.page(&span)).await?,
-            };
-            let skipped = if scan.count_only { pairs.len().saturating_sub(1) } else { 0 };
-            pairs.drain(..skipped);
-            // A first pair that is larger than what was asked for has not been weighed yet.
-            let bytes: usize = pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
-            room.grow(bytes.saturating_sub(asked))?;
-            let pairs = pairs.into_iter().map(|pair| message::Pair {
-                key: pair.key,
-                value: pair.value,
-                revision: pair.revision,
-                left_out: u32::try_from(pair.left_out).unwrap_or(u32::MAX),
-            });
-            let consistency = Some(how.number());
-            Ok(executed::Result::Page(message::Page {
-                pairs: pairs.collect(),
-                more,
-                consistency,
-                skipped: skipped as u32,
-            }))
-        }
-        Some(execute::Operation::Coordinate(message::Coordinate {
-            step: Some(Step::ReadTtls(read)),
-        })) => Box::pin(coordination::read_ttls(core, replica, read.keys.clone(), wanted)).await,
-        _ => Err(Error::internal("the operation is not a read")),
-    }
-}
-
-fn value(found: Option<Value>, how: Consistency) -> message::Value {
-    let consistency = how.number();
-    match found {
-        None => message::Value { consistency, ..message::Value::default() },
-        Some((value, revision)) => message::Value { found: true, value, revision, consistency },
-    }
-}
-
-/// The values of the first keys: as many as go into one answer.
-fn values(moment: &Moment, keys: &[bytes::Bytes], how: Consistency) -> Result<Vec<message::Value>> {
-    let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
-    for key in keys {
-        let found = value(moment.get(key)?, how);
-        bytes += found.value.len();
-        if bytes > VALUES_BYTES && !values.is_empty() {
-            break;
-        }
-        values.push(found);
-    }
-    Ok(values)
 }
 
 /// A read that came upon damage, or that the disk refused: the replica stops, and another one leads, if

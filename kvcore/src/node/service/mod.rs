@@ -3,6 +3,7 @@
 //! - `dispatch` receives requests from links and from the in-process client.
 //! - `raft_messages` delivers those between replicas.
 //! - `kv` executes or forwards key-value requests.
+//! - `reads` serves single reads from a local replica, and `read_batch` batches of them.
 //! - `transactions` runs two-phase commit.
 //! - `backup` serves backups and restores.
 //! - `gateway` serves the public gRPC API.
@@ -18,6 +19,8 @@ pub(super) mod gateway;
 mod join;
 pub(super) mod kv;
 mod raft_messages;
+mod read_batch;
+mod reads;
 pub(super) mod response_quota;
 pub(super) mod transactions;
 mod typed_status;

@@ -82,6 +82,7 @@ impl TryFrom<message::Execute> for Command {
             | execute::Operation::Restore(_)
             | execute::Operation::Get(_)
             | execute::Operation::GetMany(_)
+            | execute::Operation::ReadBatch(_)
             | execute::Operation::Scan(_) => {
                 return Err(Error::new(
                     Kind::InvalidArgument,

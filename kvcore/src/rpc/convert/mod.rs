@@ -3,13 +3,16 @@
 //! - This file converts errors, identifiers, and request and reply bodies.
 //! - `commands` converts writes and their outcomes.
 //! - `coordination` converts TTLs, leases and watch filters.
+//! - `pages` packs and unpacks scan pages.
 
 mod commands;
 mod coordination;
+mod pages;
 
 use bytes::Bytes;
 pub use commands::{checks, executed, part_of, reserve};
 pub use coordination::{coordinate, expiries, expiries_to_wire, is_poll, lease_call, millis};
+pub use pages::{detach, pack, unpack};
 
 use super::message::{self, reply, request};
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result};

@@ -253,6 +253,7 @@ fn changes(body: &request::Body) -> bool {
         operation,
         execute::Operation::Get(_)
             | execute::Operation::GetMany(_)
+            | execute::Operation::ReadBatch(_)
             | execute::Operation::Scan(_)
             | execute::Operation::Coordinate(Coordinate {
                 step: Some(coordinate::Step::Poll(_) | coordinate::Step::ReadTtls(_)),

@@ -1,0 +1,208 @@
+//! Serves a batch of independent reads, with one leadership check per partition.
+//!
+//! A read that fails or would have to wait is left unanswered, and the client sends it again alone. So forwarding, lock
+//! waits and error reporting exist only on the path of single reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::Instant;
+
+use super::kv::{damaged, named, serves};
+use super::reads::{page, span, value};
+use crate::node::context::Core;
+use crate::partition::{Readers, Replica};
+use crate::rpc::convert;
+use crate::rpc::message::read_result::Result as Answer;
+use crate::rpc::message::{self, executed};
+use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, Room, Token, limits};
+
+/// The memory that a batch may take with its answers, in bytes.
+const BATCH_BYTES: usize = 1024 * 1024;
+/// After the first partition is ready or has failed, the others get as long again, and at least this long.
+const SLOW_PARTITION: Duration = Duration::from_millis(20);
+/// Reads that one thread takes at once. More save wake-ups, and fewer keep more disk reads in flight.
+const DISK_READS: usize = 4;
+/// After this many cache misses, and two more for each hit, the other keys of a batch go straight to the threads.
+const MISSES: usize = 3;
+
+/// The replicas that may answer now, and the consistency level that each has proven.
+type Ready = BTreeMap<PartitionId, (Arc<Replica>, Consistency)>;
+
+enum Lookup {
+    Cached(Answer),
+    /// The read, which blocks.
+    OnDisk(DiskRead),
+    Locked,
+}
+
+type DiskRead = Box<dyn FnOnce() -> Result<Answer> + Send>;
+
+/// About what a batch takes before it is answered, in bytes.
+pub(super) fn weight(batch: &message::ReadBatch) -> usize {
+    let bounds = batch.scans.iter().flat_map(|scan| scan.end.iter().chain([&scan.start]));
+    batch.keys.iter().chain(bounds).map(|key| 64 + key.len()).sum()
+}
+
+pub(super) async fn run(
+    core: &Core,
+    batch: message::ReadBatch,
+    room: Room,
+) -> Result<message::Executed> {
+    let consistency = Consistency::from_number(batch.consistency)?;
+    let partitions = partitions(core, &batch)?;
+    let ready = ready(core, &partitions, Freshness { consistency, nearest: batch.nearest }).await;
+    let room = Arc::new(room);
+    let mut results = vec![message::ReadResult::default(); partitions.len()];
+    let (mut on_disk, mut hits) = (Vec::new(), 0);
+    for ((place, partition), result) in partitions.iter().enumerate().zip(&mut results) {
+        let Some((replica, how)) = ready.get(partition).filter(|_| has_room(&room)) else {
+            continue;
+        };
+        let scan = place.checked_sub(batch.keys.len()).and_then(|at| batch.scans.get(at));
+        // A miss costs most of a read, and is repeated on another thread.
+        let try_cache = on_disk.len() < MISSES + 2 * hits;
+        let lookup = match (batch.keys.get(place), scan) {
+            (Some(key), _) => look_up_key(replica, key, *how, try_cache),
+            (_, Some(scan)) => look_up_page(replica, scan, *how),
+            (None, None) => continue,
+        };
+        match lookup {
+            Ok(Lookup::Cached(answer)) => {
+                hits += 1;
+                result.result = admit(&room, answer);
+            }
+            Ok(Lookup::OnDisk(read)) => on_disk.push((place, read)),
+            Ok(Lookup::Locked) => {}
+            Err(error) => drop(damaged(core, replica, error)),
+        }
+    }
+    let pools = &core.host.reads;
+    let readers = if batch.scans.is_empty() { &pools.gets } else { &pools.scans };
+    for (place, read) in read_from_disk(readers, on_disk, &room).await {
+        let replica = partitions.get(place).and_then(|partition| ready.get(partition));
+        match (read, results.get_mut(place), replica) {
+            (Ok(answer), Some(result), _) => result.result = answer,
+            (Err(error), _, Some((replica, _))) => drop(damaged(core, replica, error)),
+            _ => {}
+        }
+    }
+    // After the reads, as for a single one.
+    for (partition, _) in ready.iter().filter(|(_, (replica, _))| replica.check_restored().is_err())
+    {
+        let restoring = partitions.iter().zip(&mut results).filter(|(of, _)| *of == partition);
+        restoring.for_each(|(_, result)| result.result = None);
+    }
+    let result = Some(executed::Result::ReadResults(message::ReadResults { results }));
+    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+}
+
+/// The partition of each read of a valid batch.
+fn partitions(core: &Core, batch: &message::ReadBatch) -> Result<Vec<PartitionId>> {
+    let reads = batch.keys.len() + batch.scans.len();
+    if reads > limits::READ_BATCH {
+        return Err(Error::new(Kind::TooLarge, "too many reads in one batch; send fewer")
+            .with("reads", reads)
+            .with("limit", limits::READ_BATCH));
+    }
+    let count = core.state().partitions()?;
+    let keys = batch.keys.iter().map(|key| {
+        core.config.limits.check_key(key)?;
+        Ok(Token::of(key).partition(count))
+    });
+    let scans = batch.scans.iter().map(|scan| named(count, scan.partition, std::iter::empty()));
+    keys.chain(scans).collect()
+}
+
+/// Has the replicas prove their freshness concurrently, and leaves out those that fail or are slow.
+async fn ready(core: &Core, partitions: &[PartitionId], freshness: Freshness) -> Ready {
+    let distinct: BTreeSet<_> = partitions.iter().copied().collect();
+    let prove = |partition| async move {
+        let replica = core.host.replica(partition).filter(|it| serves(it, freshness.anywhere()))?;
+        let how = replica.prove(freshness.consistency).await.ok()?;
+        Some((partition, (replica, how)))
+    };
+    without_slow(distinct.into_iter().map(prove).collect()).await.into_iter().collect()
+}
+
+/// The results of the futures, except those that take much longer than the first.
+async fn without_slow<T>(mut all: FuturesUnordered<impl Future<Output = Option<T>>>) -> Vec<T> {
+    let begun = Instant::now();
+    let mut results = Vec::from_iter(all.next().await.flatten());
+    let deadline = Instant::now() + begun.elapsed().max(SLOW_PARTITION);
+    while let Ok(Some(result)) = tokio::time::timeout_at(deadline, all.next()).await {
+        results.extend(result);
+    }
+    results
+}
+
+fn look_up_key(
+    replica: &Arc<Replica>,
+    key: &Bytes,
+    how: Consistency,
+    try_cache: bool,
+) -> Result<Lookup> {
+    if replica.is_key_locked(key, how) {
+        return Ok(Lookup::Locked);
+    }
+    if try_cache && let Some(found) = replica.get_cached(key)? {
+        return Ok(Lookup::Cached(Answer::Value(value(found, how))));
+    }
+    let (replica, key) = (replica.clone(), key.clone());
+    Ok(Lookup::OnDisk(Box::new(move || Ok(Answer::Value(value(replica.get(&key)?, how))))))
+}
+
+fn look_up_page(replica: &Arc<Replica>, scan: &message::Scan, how: Consistency) -> Result<Lookup> {
+    let (span, count_only) = (span(scan), scan.count_only);
+    let Some(moment) = replica.moment_unless_locked(&span, how)? else { return Ok(Lookup::Locked) };
+    let answer = move |found| Answer::Page(convert::pack(&page(found, count_only, how)));
+    Ok(match moment.page_cached(&span)? {
+        Some(found) => Lookup::Cached(answer(found)),
+        None => Lookup::OnDisk(Box::new(move || moment.page(&span).map(answer))),
+    })
+}
+
+/// Runs the reads on the threads, as long as their answers fit. Returns each result with its place.
+async fn read_from_disk(
+    readers: &Readers,
+    mut reads: Vec<(usize, DiskRead)>,
+    room: &Arc<Room>,
+) -> Vec<(usize, Result<Option<Answer>>)> {
+    let mut parts = FuturesUnordered::new();
+    while !reads.is_empty() {
+        let part = reads.split_off(reads.len().saturating_sub(DISK_READS));
+        let room = room.clone();
+        parts.push(readers.read(move || {
+            let wanted = part.into_iter().take_while(|_| has_room(&room));
+            let admitted = |read: DiskRead| read().map(|answer| admit(&room, answer));
+            Ok(wanted.map(|(place, read)| (place, admitted(read))).collect::<Vec<_>>())
+        }));
+    }
+    let mut results = Vec::new();
+    while let Some(part) = parts.next().await {
+        results.extend(part.unwrap_or_default());
+    }
+    results
+}
+
+fn has_room(room: &Room) -> bool {
+    room.bytes() <= BATCH_BYTES
+}
+
+/// The answer, if both the batch and the node have room for it. One that is too large stays charged, which stops further
+/// reads: each would be made twice.
+fn admit(room: &Room, answer: Answer) -> Option<Answer> {
+    let bytes = match &answer {
+        Answer::Value(value) => value.value.len(),
+        Answer::Page(page) => page.keys.len() + page.values.len() + page.index.len(),
+    };
+    (room.grow(bytes).is_ok() && has_room(room)).then_some(answer)
+}
+
+#[cfg(test)]
+#[path = "read_batch_test.rs"]
+mod tests;

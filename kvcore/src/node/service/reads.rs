@@ -1,0 +1,125 @@
+//! Serves a read from a replica on this node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::coordination;
+use super::kv::damaged;
+use crate::node::context::Core;
+use crate::partition::{Moment, Pair, Replica, Span, Value};
+use crate::rpc::message::coordinate::Step;
+use crate::rpc::message::{self, execute, executed};
+use crate::types::{Consistency, Error, Freshness, Result, Room, limits};
+
+/// The most that the answer to a request for many keys holds, in bytes, but for its first value.
+const VALUES_BYTES: usize = 4 * 1024 * 1024;
+
+/// Reads, from any replica that can prove to be as fresh as wanted.
+pub(super) async fn read(
+    core: &Core,
+    replica: &Arc<Replica>,
+    execute: &message::Execute,
+    freshness: Freshness,
+    room: &Room,
+) -> Result<message::Executed> {
+    let found = find(core, replica, execute, freshness.consistency, room).await;
+    let result = found.map_err(|error| damaged(core, replica, error))?;
+    replica.check_restored()?;
+    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result: Some(result) })
+}
+
+async fn find(
+    core: &Core,
+    replica: &Arc<Replica>,
+    execute: &message::Execute,
+    wanted: Consistency,
+    room: &Room,
+) -> Result<executed::Result> {
+    match &execute.operation {
+        Some(execute::Operation::Get(get)) => {
+            let (found, how) = replica.read(&get.key, wanted).await?;
+            Ok(executed::Result::Value(value(found, how)))
+        }
+        Some(execute::Operation::GetMany(many)) => {
+            let (moment, how) = replica.moment(&many.keys, wanted).await?;
+            // The keys are slices of the packet they came in; they go with it.
+            let keys = many.keys.clone();
+            let values = core.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
+            Ok(executed::Result::Values(message::Values { values }))
+        }
+        Some(execute::Operation::Scan(scan)) => {
+            let span = span(scan);
+            let (asked, (moment, how)) =
+                (span.bytes, replica.moment_for_page(&span, wanted).await?);
+            let found = match moment.page_cached(&span)? {
+                Some(found) => found,
+                None => core.host.reads.scans.read(move || moment.page(&span)).await?,
+            };
+            let page = page(found, scan.count_only, how);
+            // A first pair that is larger than what was asked for has not been weighed yet.
+            room.grow(page_bytes(&page).saturating_sub(asked))?;
+            Ok(executed::Result::Page(page))
+        }
+        Some(execute::Operation::Coordinate(message::Coordinate {
+            step: Some(Step::ReadTtls(read)),
+        })) => Box::pin(coordination::read_ttls(core, replica, read.keys.clone(), wanted)).await,
+        _ => Err(Error::internal("the operation is not a read")),
+    }
+}
+
+/// What a scan asks for, within the limits of a page.
+pub(super) fn span(scan: &message::Scan) -> Span {
+    let largest = if scan.keys_only { Some(0) } else { scan.largest };
+    Span {
+        start: scan.start.clone(),
+        end: scan.end.clone(),
+        reverse: scan.reverse,
+        largest: largest.map_or(usize::MAX, |bytes| bytes as usize),
+        pairs: (scan.pairs as usize).clamp(1, limits::PAGE_PAIRS),
+        bytes: (scan.bytes as usize).min(limits::PAGE_BYTES),
+    }
+}
+
+pub(super) fn page(
+    (mut pairs, more): (Vec<Pair>, bool),
+    count_only: bool,
+    how: Consistency,
+) -> message::Page {
+    let skipped = if count_only { pairs.len().saturating_sub(1) } else { 0 };
+    pairs.drain(..skipped);
+    let pairs = pairs.into_iter().map(|pair| message::Pair {
+        key: pair.key,
+        value: pair.value,
+        revision: pair.revision,
+        left_out: u32::try_from(pair.left_out).unwrap_or(u32::MAX),
+    });
+    let consistency = Some(how.number());
+    message::Page { pairs: pairs.collect(), more, consistency, skipped: skipped as u32 }
+}
+
+fn page_bytes(page: &message::Page) -> usize {
+    page.pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum()
+}
+
+pub(super) fn value(found: Option<Value>, how: Consistency) -> message::Value {
+    let consistency = how.number();
+    match found {
+        None => message::Value { consistency, ..message::Value::default() },
+        Some((value, revision)) => message::Value { found: true, value, revision, consistency },
+    }
+}
+
+/// The values of the first keys: as many as go into one answer.
+fn values(moment: &Moment, keys: &[Bytes], how: Consistency) -> Result<Vec<message::Value>> {
+    let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    for key in keys {
+        let found = value(moment.get(key)?, how);
+        bytes += found.value.len();
+        if bytes > VALUES_BYTES && !values.is_empty() {
+            break;
+        }
+        values.push(found);
+    }
+    Ok(values)
+}
