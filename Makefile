@@ -40,7 +40,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-regression bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-regression bench-sqlite bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -336,7 +336,7 @@ BENCH = $(RELEASE) DISTKV_BIN="$$PWD/$(BINARY)" cargo run --release --quiet --lo
 # The data lies beside the build results: /tmp may be in memory, where nothing has to be synced.
 COMPARE = mkdir -p dist/data dist/bench; export TMPDIR="$$PWD/dist/data"; $(BENCH) compare --
 STEP_headline := --headline --keys 1000000 --seconds 45 --warm-up 2
-STEP_table := --table --seconds 4
+STEP_table := --table --seconds 4 --warm-up 2
 STEP_curves := --systems etcd,distkv,grpc --loads puts,gets --seconds 2 --warm-up 0.5 --from-rate 2000
 STEP_failover := --kills 10
 STEP_growth := --growth --growth-sizes 4 --seconds 2
@@ -358,6 +358,7 @@ measure: $(BINARY) ## check the performance targets: WAL, resource usage, catch-
 	$(BENCH) catch-up
 	$(BENCH) elastic
 	$(BENCH) failover
+	$(BENCH) deletions
 	$(BENCH) scan
 	$(BENCH) pressure
 	$(BENCH) idle
@@ -369,7 +370,8 @@ measure-quick: $(BINARY) ## `make measure` with less data (8 minutes)
 	$(BENCH) overwrites -- --written 1024 --held 256
 	$(BENCH) catch-up -- --held 128 --usual 5
 	$(BENCH) elastic -- --held 80 --usual 5
-	$(BENCH) failover -- --kills 6 --stops 3
+	$(BENCH) failover -- --kills 6 --freezes 3 --stops 3
+	$(BENCH) deletions -- --keys 200000 --seconds 5
 	$(BENCH) scan -- --keys 200000
 	$(BENCH) pressure -- --seconds 3
 	$(BENCH) idle -- --partitions 64 --seconds 10
@@ -395,6 +397,9 @@ bench-backup: $(BINARY) ## check the targets of backup and restore; needs about 
 
 bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))
+
+bench-sqlite: build ## compare synced puts from one Python thread with SQLite's (30 seconds)
+	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/versus_sqlite.py
 
 bench-bindings: build ## measure each binding's call overhead relative to Rust: LANGUAGES="C Python"
 	$(BENCH) bindings -- $(LANGUAGES)

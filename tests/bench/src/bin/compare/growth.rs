@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use crate::load::Pace;
 use crate::operation::Data;
 use crate::plan::{Plan, fill};
-use crate::usage::wait_idle;
+use crate::usage::{wait_idle, wait_settled};
 use crate::workload::Workload;
 
 const PARTITIONS: [u64; 5] = [8, 16, 64, 256, 1024];
@@ -102,6 +102,7 @@ impl Growing<'_> {
         client: &Client,
         pids: &[u32],
     ) {
+        wait_settled(pids);
         for load in ["gets", "puts"] {
             wait_idle(pids);
             let all = self.plan.load(Workload::named(load), Pace::InFlight(in_flight));

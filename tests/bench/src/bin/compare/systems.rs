@@ -14,7 +14,7 @@ use crate::grpc::{Plain, channel};
 use crate::load::{Driver, Load, Pace};
 use crate::operation::{Data, Operation};
 use crate::plan::{Plan, fill};
-use crate::usage::wait_idle;
+use crate::usage::{wait_idle, wait_settled};
 use crate::workload::{System, Workload};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -69,6 +69,14 @@ impl<'a> Deployment<'a> {
                 cluster.wait_even(TIMEOUT);
                 let client = patient(&cluster.endpoints());
                 runtime.block_on(fill(&data, 0, &client));
+                if !workload.work.writes() {
+                    // The first scans have the write buffers flushed, which is part of the fill.
+                    let pids: Vec<_> = cluster.seats.iter().map(Seat::pid).collect();
+                    let load =
+                        Load { span: Duration::ZERO, ..plan.load(workload, Pace::InFlight(1)) };
+                    runtime.block_on(load.run(&client, &data, &pids));
+                    wait_settled(&pids);
+                }
                 client.close();
                 Servers::Distkv(cluster, None)
             }

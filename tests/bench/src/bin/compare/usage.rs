@@ -10,6 +10,7 @@ use cluster::eventually;
 const TICK: Duration = Duration::from_millis(10);
 /// Processes are idle when together they use at most a tenth of a core for this long.
 const IDLE_WINDOW: Duration = Duration::from_millis(500);
+const SETTLE: Duration = Duration::from_secs(11);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Total user and system time, including threads that have exited.
@@ -22,6 +23,13 @@ fn ticks(stat: &str) -> Option<u32> {
     // The command name in parentheses may itself contain spaces and parentheses.
     let fields = stat.rsplit_once(')')?.1.split_whitespace();
     fields.skip(11).take(2).map(|field| field.parse::<u32>().ok()).sum()
+}
+
+/// Waits for the work that follows a fill. distkv flushes its state and frees its log after up to 10 s without writes.
+pub fn wait_settled(servers: &[u32]) {
+    wait_idle(servers);
+    thread::sleep(SETTLE);
+    wait_idle(servers);
 }
 
 /// Waits until the servers are idle, then writes the data file system's dirty pages to disk.
