@@ -49,10 +49,9 @@ def main() -> int:
 
         rates = [(rate(store.put), rate(insert)) for _ in range(turns)]
     ours, theirs = (statistics.mean(each) for each in zip(*rates, strict=True))
-    print(
-        f"distkv {ours:.0f}/s, SQLite {sqlite3.sqlite_version} {theirs:.0f}/s, ratio {ours / theirs:.2f}, at least {TARGET}"
-    )
-    return 0 if ours / theirs >= TARGET else 1
+    ratio = ours / theirs
+    print(f"distkv {ours:.0f}/s, SQLite {sqlite3.sqlite_version} {theirs:.0f}/s, ratio {ratio:.2f}, at least {TARGET}")
+    return 0 if ratio >= TARGET else 1
 
 
 if __name__ == "__main__":
