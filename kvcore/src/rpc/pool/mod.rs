@@ -442,12 +442,16 @@ impl Inner {
 
     fn opened(&self, link: &Arc<Link>, caller: &Arc<Caller>, dialed: Option<&Target>) -> Serving {
         link.open(caller);
+        let is_client = self.identity.lock().node.is_none();
         {
             let mut slots = self.slots.lock();
             if slots.closed() {
                 link.end(Ending::closed());
             } else {
                 slots.opened(link, caller, dialed);
+                if let Some(node) = caller.node.filter(|_| is_client && dialed.is_some()) {
+                    slots.keep_one_link(node);
+                }
                 self.tell_linked(&slots);
             }
         }

@@ -193,6 +193,16 @@ impl Slots {
         }
     }
 
+    /// Leaves a node one link to be called over, preferably the one dialed for it. For clients: they do not ping an
+    /// idle link, so a fallback to one would wait for a silent node a second time.
+    pub(crate) fn keep_one_link(&mut self, node: NodeId) {
+        let addresses = self.slots.iter().filter(|(to, _)| matches!(to, Target::Address(_)));
+        let by_address: Vec<_> = addresses.flat_map(|(_, slot)| slot.open.clone()).collect();
+        let Some(slot) = self.slots.get_mut(&Target::Node(node)) else { return };
+        slot.open.sort_by_key(|link| by_address.iter().any(|other| Arc::ptr_eq(link, other)));
+        slot.open.truncate(1);
+    }
+
     /// Takes back a link that could not be opened.
     pub(crate) fn failed(
         &mut self,
@@ -371,6 +381,26 @@ mod tests {
         slots.lost(&dialed, Some(&target), &ending(), ms(5000), ms(5000), 0);
         assert!(slots.current(&target).is_none());
         assert!(slots.linked().is_empty());
+    }
+
+    #[test]
+    fn a_client_that_loses_its_link_to_a_node_does_not_fall_back_on_an_idle_one() {
+        for order in [[0, 1], [1, 0]] {
+            let mut slots = Slots::default();
+            slots.set_address(NODE, "a:1");
+            let targets = [Target::Node(NODE), Target::Address("a:1".into())];
+            let links = targets.each_ref().map(|target| dial(&mut slots, target, ms(0)));
+            let caller = Caller { node: Some(NODE), ..Caller::default() };
+            for nth in order {
+                slots.opened(&links[nth], &caller, Some(&targets[nth]));
+                slots.keep_one_link(NODE);
+                assert!(slots.current(&targets[0]).is_some());
+            }
+            assert!(Arc::ptr_eq(slots.current(&targets[0]).unwrap(), &links[0]));
+            slots.lost(&links[0], Some(&targets[0]), &ending(), ms(5000), ms(5000), 0);
+            assert!(slots.is_down(&targets[0]));
+            assert_eq!(slots.close().len(), 1, "the other link is still owned");
+        }
     }
 
     #[test]
