@@ -13,6 +13,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Batch, Family, Operation};
 
+/// Up to this many entries are sorted by comparing their keys.
+const FEW_ENTRIES: usize = 8;
+/// The same for keys that agree in this many bytes.
+const SORTED_PREFIX: usize = 48;
+
 /// The last change to a key.
 #[derive(Clone, Copy)]
 struct Entry {
@@ -34,6 +39,23 @@ impl Entry {
     fn value<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
         let start = self.at + self.key;
         self.value.map(|value| bytes.get(start..start + value).unwrap_or_default())
+    }
+}
+
+/// Sorts entries whose keys agree in their first `depth` bytes. It compares copies of eight key bytes at a time, kept in
+/// place of the hash, because each look at a key is a cache miss.
+fn sort(entries: &mut [Entry], bytes: &[u8], depth: usize) {
+    if entries.len() <= FEW_ENTRIES || depth >= SORTED_PREFIX {
+        return entries.sort_unstable_by(|one, other| one.key(bytes).cmp(other.key(bytes)));
+    }
+    for entry in entries.iter_mut() {
+        let mut word = [0; 8];
+        word.iter_mut().zip(entry.key(bytes).iter().skip(depth)).for_each(|(to, byte)| *to = *byte);
+        entry.hash = u64::from_be_bytes(word);
+    }
+    entries.sort_unstable_by_key(|entry| entry.hash);
+    for equal in entries.chunk_by_mut(|one, other| one.hash == other.hash) {
+        sort(equal, bytes, depth + 8);
     }
 }
 
@@ -183,7 +205,7 @@ impl Frozen {
         };
         sorted.get_or_init(|| {
             let mut entries: Vec<Entry> = self.index.of(family).iter().copied().collect();
-            entries.sort_unstable_by(|one, other| one.key(&self.bytes).cmp(other.key(&self.bytes)));
+            sort(&mut entries, &self.bytes, 0);
             entries
         })
     }
@@ -272,6 +294,22 @@ mod tests {
             let table = table.emptied();
             prop_assert!(table.is_empty() && table.get(Family::Data, &[3]).is_none());
             prop_assert_eq!(table.weight(), 0);
+        }
+    }
+
+    proptest! {
+        /// With long common prefixes, and keys that differ only in trailing zeroes.
+        #[test]
+        fn entries_are_sorted_by_key(
+            keys in proptest::collection::vec((0..4_usize, proptest::collection::vec(0..2_u8, 0..12)), 0..200),
+        ) {
+            let mut table = Memtable::default();
+            let keys = keys.into_iter().map(|(prefix, rest)| [vec![0; 20 * prefix], rest].concat());
+            let keys: std::collections::BTreeSet<Vec<u8>> = keys.collect();
+            keys.iter().for_each(|key| table.set(Family::Data, key, None));
+            let table = table.freeze();
+            let sorted = table.range(Family::Data, &(vec![]..vec![2])).map(|(key, _)| key);
+            prop_assert!(sorted.eq(&keys));
         }
     }
 
