@@ -219,7 +219,7 @@ impl Pool {
 
     /// Ends the links to a node that has restarted. A child of its old process may keep them open.
     pub fn disconnect(&self, node: NodeId) {
-        let links = self.0.slots.lock().open(&Target::Node(node));
+        let links = self.0.slots.lock().all_to(node);
         for link in links {
             link.end(Ending::new(Kind::Unavailable, "the node has restarted"));
         }

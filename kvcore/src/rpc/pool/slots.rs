@@ -153,6 +153,14 @@ impl Slots {
         self.slots.get(target).map(|slot| slot.open.clone()).unwrap_or_default()
     }
 
+    /// Every open link that leads to a node, whatever it was dialed for. One may be listed twice.
+    pub(crate) fn all_to(&self, node: NodeId) -> Vec<Arc<Link>> {
+        let open = self.slots.values().flat_map(|slot| &slot.open);
+        open.filter(|link| link.caller().is_some_and(|caller| caller.node == Some(node)))
+            .cloned()
+            .collect()
+    }
+
     /// Whether the link to a target was lost or could not be opened.
     pub(crate) fn is_down(&self, target: &Target) -> bool {
         self.slots.get(target).is_some_and(|slot| slot.down)
@@ -390,8 +398,9 @@ mod tests {
             slots.set_address(NODE, "a:1");
             let targets = [Target::Node(NODE), Target::Address("a:1".into())];
             let links = targets.each_ref().map(|target| dial(&mut slots, target, ms(0)));
-            let caller = Caller { node: Some(NODE), ..Caller::default() };
+            let caller = Arc::new(Caller { node: Some(NODE), ..Caller::default() });
             for nth in order {
+                links[nth].open(&caller);
                 slots.opened(&links[nth], &caller, Some(&targets[nth]));
                 slots.keep_one_link(NODE);
                 assert!(slots.current(&targets[0]).is_some());
@@ -399,6 +408,7 @@ mod tests {
             assert!(Arc::ptr_eq(slots.current(&targets[0]).unwrap(), &links[0]));
             slots.lost(&links[0], Some(&targets[0]), &ending(), ms(5000), ms(5000), 0);
             assert!(slots.is_down(&targets[0]));
+            assert!(Arc::ptr_eq(&slots.all_to(NODE)[0], &links[1]));
             assert_eq!(slots.close().len(), 1, "the other link is still owned");
         }
     }
