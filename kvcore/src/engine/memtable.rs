@@ -307,8 +307,8 @@ mod tests {
             let keys = keys.into_iter().map(|(prefix, rest)| [vec![0; 20 * prefix], rest].concat());
             let keys: std::collections::BTreeSet<Vec<u8>> = keys.collect();
             keys.iter().for_each(|key| table.set(Family::Data, key, None));
-            let table = table.freeze();
-            let sorted = table.range(Family::Data, &(vec![]..vec![2])).map(|(key, _)| key);
+            let (table, all) = (table.freeze(), vec![]..vec![2]);
+            let sorted = table.range(Family::Data, &all).map(|(key, _)| key);
             prop_assert!(sorted.eq(&keys));
         }
     }
