@@ -131,6 +131,18 @@ fn restart_dead(nodes: &mut [Process]) {
     dead.into_iter().for_each(|n| nodes[n].wait_ready());
 }
 
+/// Makes the first node die at a step. For a step of recovery, it dies as a coordinator and the others at that step.
+fn arm(nodes: &mut [Process], step: &str) {
+    if !RECOVERY.contains(&step) {
+        nodes[0].kill_at(step);
+        return;
+    }
+    for node in &mut nodes[1..] {
+        node.kill_at(step);
+    }
+    nodes[0].kill_at("prepared");
+}
+
 fn accounts(transfer: usize) -> [Bytes; 2] {
     let from = transfer * 7 % ACCOUNTS;
     [from, (from + 1 + transfer % (ACCOUNTS - 1)) % ACCOUNTS].map(|n| format!("account/{n}").into())
@@ -208,13 +220,18 @@ fn a_kill_at_any_step_keeps_the_total_and_leaves_no_lock() {
                 });
             }
             let recovery = RECOVERY.contains(step);
-            nodes[0].kill_at(if recovery { "prepared" } else { step });
-            if recovery {
-                for node in &mut nodes[1..] {
-                    node.kill_at(step);
+            arm(&mut nodes, step);
+            eventually(step, || {
+                // A batch is traced as its first step, so recovery can finish without a traced inquiry.
+                if recovery
+                    && nodes[0].is_dead()
+                    && nodes[1..].iter_mut().all(|node| node.kill_at(step) == Some(0))
+                {
+                    restart_dead(&mut nodes);
+                    arm(&mut nodes, step);
                 }
-            }
-            eventually(step, || nodes[usize::from(recovery)..].iter_mut().any(Process::is_dead));
+                nodes[usize::from(recovery)..].iter_mut().any(Process::is_dead)
+            });
             drop(end);
             // Otherwise the survivors have a quorum, and must recover without the dead node.
             if recovery {
