@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::SPARES;
 use crate::wal::testing::fake_disk::{Event, FakeDisk};
 use crate::wal::testing::model::{is_batch, is_empty_batch, until_calm};
 use crate::wal::tests::{all, position, records, small, tag, until, wait};
@@ -306,15 +305,20 @@ fn the_first_segment_after_opening_is_small_even_if_the_log_is_large() {
     let wal = open(&disk, growing());
     let filled = fill(&wal, &wal.log(tag(1)).unwrap(), 12);
     wal.close().unwrap();
-    let mut sizes = Vec::new();
-    // The first openings use up the spares.
-    for last in (filled + 1..).take(SPARES + 1) {
-        let wal = open(&disk, growing());
-        wait(|done| wal.log(tag(1)).unwrap().append(records(1, last..=last, 0), done)).unwrap();
-        sizes.push(wal.active_size());
-        wal.close().unwrap();
-    }
-    assert!(sizes.contains(&4096), "{sizes:?}");
+    // A spare would be used first, whatever its size.
+    let mut files = disk.files();
+    files.retain(|path, _| path.extension().is_some_and(|extension| extension == "log"));
+    let disk = FakeDisk::with(files);
+    let wal = open(&disk, growing());
+    assert!(wal.segment_size() > 4096);
+    let next = records(1, filled + 1..=filled + 1, 0);
+    wait(|done| wal.log(tag(1)).unwrap().append(next, done)).unwrap();
+    wal.close().unwrap();
+    let first = disk.journal().into_iter().find_map(|event| match event {
+        Event::Allocate { size, .. } => Some(size),
+        _ => None,
+    });
+    assert_eq!(first, Some(4096));
 }
 
 #[test]
