@@ -147,9 +147,17 @@ enum Command {
     OkToStop(commands::health::OkToStop),
     /// Show the members of the cluster.
     Members(commands::kv::Members),
-    /// Show replicas and leaders per node, and the replica moves in progress.
+    /// Show replicas, leaders and load per node, hot partitions, and the moves and splits in progress.
     Ring(commands::ring::Ring),
-    /// Show pending replica moves, or simulate adding or removing nodes; changes nothing.
+    /// Show each partition with its size, request rate and nodes, and the splits that run or wait.
+    Partitions(commands::split::Partitions),
+    /// Split partitions in two, and wait until that is done.
+    ///
+    /// A partition serves while it is copied, and its writes pause briefly at the end. The split waits while rebalancing
+    /// is paused, or one of the partition's nodes is down or lacks space. It goes on if this command is interrupted.
+    /// Partitions cannot be merged again.
+    Split(commands::split::Split),
+    /// Show pending splits and replica moves, or simulate other nodes or settings; changes nothing.
     Plan(commands::plan::Plan),
     /// Decommission a node: move its replicas to other nodes and wait until it has left.
     Leave(commands::leave::Leave),
@@ -157,9 +165,9 @@ enum Command {
     Remove(commands::remove::Remove),
     /// Transfer the leadership of a partition to another of its replicas.
     Transfer(commands::transfer::Transfer),
-    /// Show or change the settings for rebalancing and dead node detection.
+    /// Show or change the replication factor and the settings for splits, rebalancing and dead node detection.
     Tune(commands::tune::Tune),
-    /// Pause rebalancing; moves in progress still finish.
+    /// Pause rebalancing; moves and splits in progress still finish.
     Pause(commands::tune::Pause),
     /// Resume rebalancing.
     Resume(commands::tune::Resume),
@@ -238,6 +246,8 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Leave(leave) => leave.run(),
         Command::Remove(remove) => remove.run(),
         Command::Transfer(transfer) => transfer.run(),
+        Command::Partitions(partitions) => partitions.run(),
+        Command::Split(split) => split.run(),
         Command::Tune(tune) => tune.run(),
         Command::Pause(pause) => pause.run(),
         Command::Resume(resume) => resume.run(),

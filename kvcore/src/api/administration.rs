@@ -7,7 +7,7 @@ use super::op::Op;
 use super::options::CallOptions;
 use crate::node::{self, MemberStatus, Newcomer, Plan, Report, RingStatus, Status, UpgradeStatus};
 use crate::rpc::message::{self, manage, reply, request};
-use crate::types::config::{Retune, Tuning, weight_milli};
+use crate::types::config::{Rescale, Retune, Tuning, weight_milli};
 use crate::types::{Error, Kind, NodeId, PartitionId, Result};
 
 impl Client {
@@ -50,7 +50,18 @@ impl Client {
         without: Vec<NodeId>,
         options: CallOptions,
     ) -> Op<Plan> {
-        let timeout = self.timeout(&options);
+        self.planned(with, without, None, &options, |planned, _| node::parse(&planned.json))
+    }
+
+    pub(super) fn planned<T: Send + 'static>(
+        &self,
+        with: Vec<Newcomer>,
+        without: Vec<NodeId>,
+        change: Option<Rescale>,
+        options: &CallOptions,
+        parse: fn(message::Planned, bool) -> Result<T>,
+    ) -> Op<T> {
+        let timeout = self.timeout(options);
         let newcomer = |one: Newcomer| {
             let weight_milli = weight_milli(one.weight)?;
             Ok(message::Newcomer { weight_milli, zone: one.zone.unwrap_or_default() })
@@ -58,9 +69,9 @@ impl Client {
         let with: Result<Vec<_>> = with.into_iter().map(newcomer).collect();
         let without = without.into_iter().map(|node| node.0).collect();
         self.start(move |client| async move {
-            let question = message::Plan { with: with?, without };
+            let question = message::Plan { with: with?, without, rescale: change.map(Into::into) };
             match client.ask(question.into(), timeout).await? {
-                reply::Body::Planned(planned) => node::parse(&planned.json),
+                reply::Body::Planned(planned) => parse(planned, change.is_some()),
                 _ => Err(unexpected()),
             }
         })
@@ -176,7 +187,7 @@ impl Client {
         })
     }
 
-    fn manage(&self, action: manage::Action, options: &CallOptions) -> Op<()> {
+    pub(super) fn manage(&self, action: manage::Action, options: &CallOptions) -> Op<()> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
             let manage = message::Manage { action: Some(action) };
@@ -190,7 +201,7 @@ impl Client {
     fn report<T: Send + 'static>(&self, ring: bool, choose: fn(Report) -> Result<T>) -> Op<T> {
         let timeout: Duration = self.timeout(&CallOptions::default());
         self.start(move |client| async move {
-            let question = request::Body::from(message::Describe { ring });
+            let question = request::Body::from(message::Describe { ring, scaling: false });
             match client.ask(question, timeout).await? {
                 reply::Body::Described(described) => choose(node::parse(&described.json)?),
                 _ => Err(unexpected()),

@@ -19,7 +19,7 @@ use super::runtime::{Runtime, enter};
 use super::scan::Scan;
 use super::shared::Participant;
 use super::system;
-use crate::client::{self, Found, Router, Way};
+use crate::client::{self, Found, Grouping, Router, Way};
 use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
 use crate::types::config::Credentials;
 use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision};
@@ -251,10 +251,19 @@ impl Client {
         keys: Vec<Bytes>,
         options: CallOptions,
     ) -> Op<Vec<Result<Option<Entry>>>> {
+        self.get_many_by(Grouping::Root, keys, options)
+    }
+
+    pub(super) fn get_many_by(
+        &self,
+        grouping: Grouping,
+        keys: Vec<Bytes>,
+        options: CallOptions,
+    ) -> Op<Vec<Result<Option<Entry>>>> {
         let (freshness, timeout) = (options.freshness(), self.timeout(&options));
         self.start(move |client| async move {
             options.unconditional()?;
-            let found = client.get_many(keys, freshness, timeout).await?;
+            let found = client.get_many_by(grouping, keys, freshness, timeout).await?;
             Ok(found.into_iter().map(|found| found.map(Entry::of)).collect())
         })
     }
@@ -285,10 +294,19 @@ impl Client {
     /// options), `TooLarge` (above 10,000 changes or 16 MiB), `Overloaded`, `Closed`; `Cancelled`, where some
     /// may have been made. Per change: as [`put`](Client::put).
     pub fn batch(&self, changes: Vec<Change>, options: CallOptions) -> Op<Vec<Result<Changed>>> {
+        self.batch_by(Grouping::Root, changes, options)
+    }
+
+    pub(super) fn batch_by(
+        &self,
+        grouping: Grouping,
+        changes: Vec<Change>,
+        options: CallOptions,
+    ) -> Op<Vec<Result<Changed>>> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             options.unconditional()?;
-            let outcomes = client.batch(changes, timeout).await?;
+            let outcomes = client.batch_by(grouping, None, changes, timeout).await?;
             Ok(outcomes.into_iter().map(|outcome| outcome.and_then(Changed::try_from)).collect())
         })
     }

@@ -34,6 +34,7 @@ mod node;
 mod op;
 mod options;
 mod runtime;
+mod scaling;
 mod scan;
 mod settings;
 mod settings_table;
@@ -71,16 +72,17 @@ pub use crate::node::{
     StoredReplica, Survival, inspect,
 };
 pub use crate::node::{
-    MemberLevel, MemberStatus, MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove,
-    RingStatus, Status, UpgradeStatus,
+    MemberLevel, MemberStatus, MoveStatus, Newcomer, NodeLoad, PartitionStatus, Plan, PlannedLoad,
+    PlannedMove, PlannedSplit, RingStatus, ScalingPlan, ScalingStatus, SplitStatus, Status,
+    UpgradeStatus,
 };
 pub use crate::types::access::{
     ADMIN_ROLE, AccessChange, AccessList, Grant, NODE_USER, Permission, ROOT_USER, RoleInfo,
     UserInfo, check_name,
 };
 pub use crate::types::config::{
-    Credentials, Founding, NodeConfig, NodeOptions, Retune, ScrubConfig, StorageConfig, Timers,
-    TlsConfig, Tuning,
+    Credentials, Founding, NodeConfig, NodeOptions, Rescale, Retune, Scaling, ScrubConfig,
+    StorageConfig, Timers, TlsConfig, Tuning,
 };
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, ttl_from_seconds};
 pub use crate::types::limits;

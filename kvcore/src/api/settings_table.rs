@@ -57,7 +57,7 @@ pub(super) static TABLE: &[Setting] = &[
     Setting {
         name: "partitions",
         value_name: "PARTITIONS",
-        help: "Number of partitions, a power of two; fixed at bootstrap",
+        help: "Number of partitions at bootstrap, a power of two; if it is set, they do not split by themselves",
         default: "8, or that of the existing cluster",
         scope: SettingScope::Node,
         apply: Apply::Integer(|s, v| v.try_into().map(|v| s.node.founding.partitions = Some(v))),
@@ -65,7 +65,7 @@ pub(super) static TABLE: &[Setting] = &[
     Setting {
         name: "replication_factor",
         value_name: "REPLICATION_FACTOR",
-        help: "Replicas per partition; fixed at bootstrap",
+        help: "Replicas per partition at bootstrap; `tune` changes it later",
         default: "3, or that of the existing cluster",
         scope: SettingScope::Node,
         apply: Apply::Integer(|s, v| {

@@ -23,7 +23,7 @@ pub struct Header {
     pub cluster: String,
     /// When it was taken, in Unix milliseconds.
     pub created_ms: u64,
-    /// The source cluster's settings.
+    /// The source cluster's root partitions, and its replication factor at the time.
     pub settings: ClusterConfig,
     /// The highest revision counter of any partition.
     pub revision: Revision,
@@ -32,6 +32,9 @@ pub struct Header {
     /// Whether the source required TLS.
     #[serde(default)]
     pub tls: bool,
+    /// Whether the source's partitions split by themselves.
+    #[serde(default)]
+    pub auto_split: bool,
     /// The changes that create the users, roles and tokens.
     pub access: Vec<AccessChange>,
 }

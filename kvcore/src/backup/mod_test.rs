@@ -12,6 +12,7 @@ fn header() -> Header {
         created_ms: 1_700_000_000_000,
         settings: ClusterConfig::default(),
         revision: 9,
+        auto_split: false,
         salvaged: false,
         tls: false,
         access: Vec::new(),

@@ -151,12 +151,14 @@ impl Client {
         let send = async |what| {
             output.send(what).await.map_err(|_| Error::internal("the backup cannot be written"))
         };
-        let header = serde_json::from_slice(&cut.header).map_err(|error| {
+        let header: Header = serde_json::from_slice(&cut.header).map_err(|error| {
             Error::internal("the backup's header does not parse").because(error)
         })?;
+        let (roots, views) = (u64::from(header.settings.partitions), cut.holders.len() as u64);
         send(Output::Begin(Box::new(header))).await?;
         let mut not_before = Instant::now();
-        for (partition, node) in (0..).zip(&cut.holders) {
+        for (nth, node) in (0..).zip(&cut.holders) {
+            let partition = cut.partitions.get(nth as usize).copied().unwrap_or(nth);
             let mut next = Some(Bytes::new());
             while let Some(start) = next {
                 let begun = Instant::now();
@@ -172,7 +174,7 @@ impl Client {
                 next = reply.next;
                 let totals =
                     Totals { keys: reply.keys, bytes: reply.bytes, omitted: reply.omitted };
-                let complete = u64::from(partition) + u64::from(next.is_none());
+                let complete = (u64::from(nth) + u64::from(next.is_none())) * roots / views;
                 send(Output::Block(Block { compressed: reply.block, totals }, complete)).await?;
             }
         }

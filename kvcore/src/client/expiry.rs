@@ -16,8 +16,7 @@ use crate::types::coordination::Coordination;
 use crate::types::expiry::{Expiry, Fence, Ttl, check_ttl};
 use crate::types::transaction::{Check, Part};
 use crate::types::{
-    Bug, Change, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, Revision, Token,
-    planted,
+    Bug, Change, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, Revision, planted,
 };
 
 /// Partitions that are asked at once.
@@ -102,8 +101,7 @@ impl Client {
     ) -> Result<bool> {
         self.limits.check_key(&key)?;
         ttl.map_or(Ok(()), check_ttl)?;
-        let partition =
-            Token::of(&key).partition(self.partitions(timeout).await.map_err(nothing_applied)?);
+        let partition = self.layout(timeout).await.map_err(nothing_applied)?.leaf_of(&key);
         let command = Coordination::SetTtl { key, ttl, if_revision };
         Ok(self.coordinate(partition, command, timeout).await? == Outcome::Found(true))
     }
@@ -119,10 +117,10 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<Option<Ttl>>> {
         self.limits.check_keys(&keys)?;
-        let (partitions, mut found) = (self.partitions(timeout).await?, vec![None; keys.len()]);
+        let (layout, mut found) = (self.layout(timeout).await?, vec![None; keys.len()]);
         let mut groups = BTreeMap::<PartitionId, (Vec<usize>, Vec<Bytes>)>::new();
         for (index, key) in keys.into_iter().enumerate() {
-            groups.entry(Token::of(&key).partition(partitions)).or_default().extend([(index, key)]);
+            groups.entry(layout.leaf_of(&key)).or_default().extend([(index, key)]);
         }
         let (indexes, steps): (Vec<_>, _) = (groups.into_iter())
             .map(|(partition, (indexes, keys))| {
@@ -143,7 +141,7 @@ impl Client {
         for (indexes, result) in
             indexes.into_iter().zip(self.steps(steps, freshness, timeout).await?)
         {
-            let executed::Result::Ttls(message::Ttls { ttls }) = result else {
+            let Some(executed::Result::Ttls(message::Ttls { ttls })) = result else {
                 return Err(unexpected());
             };
             for (index, ttl) in indexes.into_iter().zip(ttls) {
@@ -173,7 +171,7 @@ impl Client {
         steps: Vec<(PartitionId, Step)>,
         freshness: Freshness,
         timeout: Duration,
-    ) -> BoxFuture<'_, Result<Vec<executed::Result>>> {
+    ) -> BoxFuture<'_, Result<Vec<Option<executed::Result>>>> {
         let mut results = stream::iter(steps)
             .map(move |(partition, step)| {
                 let operation = Some(convert::coordinate(step));
@@ -184,7 +182,7 @@ impl Client {
         async move {
             let mut all = Vec::new();
             while let Some(executed) = results.next().await {
-                all.push(executed?.result.ok_or_else(unexpected)?);
+                all.push(executed?.result);
             }
             Ok(all)
         }

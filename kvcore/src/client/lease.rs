@@ -36,7 +36,7 @@ impl Client {
         check_renewed_ttl(ttl)?;
         // It fits a signed integer, which some languages prefer.
         let lease = LeaseId((self.seam.entropy.next_u64() >> 1).max(1));
-        let home = lease.home(self.partitions(timeout).await.map_err(nothing_applied)?);
+        let home = lease.home(&self.layout(timeout).await.map_err(nothing_applied)?);
         self.coordinate(home, Coordination::Lease(lease, LeaseStep::Grant(ttl)), timeout).await?;
         Ok(lease)
     }
@@ -69,10 +69,11 @@ impl Client {
         action: Action,
         timeout: Duration,
     ) -> Result<Option<executed::Result>> {
-        let home = lease.home(self.partitions(timeout).await?);
+        let home = lease.home(&self.layout(timeout).await?);
         Ok(self
             .steps(vec![(home, convert::lease_call(lease, action))], Freshness::default(), timeout)
             .await?
-            .pop())
+            .pop()
+            .flatten())
     }
 }

@@ -12,7 +12,7 @@ use super::renewal::{Holder, Renewed};
 use crate::types::coordination::Coordination;
 use crate::types::expiry::{Fence, check_renewed_ttl};
 use crate::types::transaction::Priority;
-use crate::types::{Error, Kind, Result, Token};
+use crate::types::{Error, Kind, Result};
 
 /// The longest that one request waits at the leader.
 const WAIT: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ impl Client {
 
     async fn acquire(&self, request: &Request, wait: Duration) -> Result<(Fence, Holder)> {
         let Request { ref key, ref value, ttl, priority, timeout } = *request;
-        let partition = Token::of(key).partition(self.partitions(timeout).await?);
+        let partition = self.layout(timeout).await?.leaf_of(key);
         let (mut sent, turn) =
             (self.seam.clock.monotonic(), (!wait.is_zero()).then(|| Box::new((priority, wait))));
         let command =

@@ -3,7 +3,7 @@
 //! - `operations` defines [`Client`], which turns each operation into a request.
 //! - `session` numbers writes so that retries are deduplicated.
 //! - `router` finds a partition's leader. A client of an in-process node leaves routing to that
-//!   node.
+//!   node. `layout` holds the splits that are known.
 //! - `retry` retries until a response or the deadline.
 //! - `batcher` and `send_window` batch writes within and across partitions.
 //! - `get` reads one key. `read_batcher` and `read_window` batch reads per node. `waiter` serves both batchers.
@@ -23,6 +23,7 @@ mod batcher;
 mod expiry;
 mod get;
 mod increment;
+mod layout;
 mod lease;
 mod lock;
 mod multi_key;
@@ -43,6 +44,7 @@ mod watch;
 mod way;
 
 pub use get::Found;
+pub use multi_key::Grouping;
 pub use operations::{Attempt, Client, revision};
 pub use read_batcher::ReadResult;
 pub use renewal::Holder;

@@ -14,17 +14,26 @@ use super::operations::{Attempt, Client, unexpected};
 use super::retry::LONGEST;
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{
-    Change, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, Token, limits,
+    Change, Consistency, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, limits,
 };
 
 /// Partitions that are asked at once.
 const AT_ONCE: usize = 64;
 
 /// Which of the keys lie in which partition, by their places.
-type Places = BTreeMap<PartitionId, Vec<usize>>;
+type Places = Vec<(PartitionId, Vec<usize>)>;
+
+/// Which keys of a call are read or changed as one step. It makes no difference until a partition splits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Grouping {
+    /// Those of one root partition, which takes a transaction if they lie in several leaves.
+    Root,
+    /// Those of one leaf.
+    Leaf,
+}
 
 impl Client {
-    /// The values of many keys, one answer for each, in their order. Those of one partition are of one moment, as
+    /// The values of many keys, one answer for each, in their order. Those of one root are of one moment, as
     /// far as they take no more than 4 MiB.
     ///
     /// # Errors
@@ -37,10 +46,26 @@ impl Client {
         freshness: Freshness,
         timeout: Duration,
     ) -> Result<Vec<Result<Found>>> {
+        self.get_many_by(Grouping::Root, keys, freshness, timeout).await
+    }
+
+    /// The same with a choice of what is of one moment. For a stale read it is always a leaf.
+    ///
+    /// # Errors
+    /// As [`get_many`](Client::get_many).
+    pub async fn get_many_by(
+        &self,
+        grouping: Grouping,
+        keys: Vec<Bytes>,
+        freshness: Freshness,
+        timeout: Duration,
+    ) -> Result<Vec<Result<Found>>> {
         self.limits.check_keys(&keys)?;
         let _room = self.in_flight.take(keys.iter().map(Bytes::len).sum())?;
         let deadline = Instant::now() + timeout.min(LONGEST);
-        let places = self.places(keys.iter(), deadline).await?;
+        let grouping =
+            if freshness.consistency == Consistency::Stale { Grouping::Leaf } else { grouping };
+        let places = self.places(keys.iter(), grouping, true, deadline).await?;
         let (keys, held) = (&keys, &AtomicUsize::new(0));
         let parts = places.into_iter().map(|(partition, places)| async move {
             let keys = places.iter().filter_map(|place| keys.get(*place)).cloned().collect();
@@ -97,7 +122,7 @@ impl Client {
         answers
     }
 
-    /// Makes many changes, those of one partition in their order and as one step; what each came to, in
+    /// Makes many changes, those of one root in their order and as one step; what each came to, in
     /// their order.
     ///
     /// # Errors
@@ -122,11 +147,27 @@ impl Client {
         changes: Vec<Change>,
         timeout: Duration,
     ) -> Result<Vec<Result<Outcome>>> {
+        self.batch_by(Grouping::Root, attempt, changes, timeout).await
+    }
+
+    /// The same with a choice of what is one step. Only roots are the same for every attempt of a caller's session.
+    ///
+    /// # Errors
+    /// As [`batch_as`](Client::batch_as).
+    pub async fn batch_by(
+        &self,
+        grouping: Grouping,
+        attempt: Option<Attempt>,
+        changes: Vec<Change>,
+        timeout: Duration,
+    ) -> Result<Vec<Result<Outcome>>> {
         attempt.as_ref().map_or(Ok(()), Attempt::check)?;
         self.limits.check_changes(&changes)?;
         let _room = self.in_flight.take(changes.iter().map(Change::weight).sum())?;
         let deadline = Instant::now() + timeout.min(LONGEST);
-        let places = self.places(changes.iter().map(Change::key), deadline).await?;
+        let grouping = if attempt.is_some() { Grouping::Root } else { grouping };
+        let keys = changes.iter().map(Change::key);
+        let places = self.places(keys, grouping, attempt.is_none(), deadline).await?;
         let changes = &changes;
         let parts = places.into_iter().map(|(partition, places)| async move {
             let part = places.iter().filter_map(|place| changes.get(*place)).cloned().collect();
@@ -163,18 +204,28 @@ impl Client {
         }
     }
 
+    /// With `narrow`, each group is addressed to the narrowest known partition that holds its keys.
     async fn places(
         &self,
         keys: impl Iterator<Item = &Bytes>,
+        grouping: Grouping,
+        narrow: bool,
         deadline: Instant,
     ) -> Result<Places> {
         let left = deadline.saturating_duration_since(Instant::now());
-        let partitions = self.partitions(left).await?;
-        let mut places = Places::new();
+        let layout = self.layout(left).await?;
+        let mut groups = BTreeMap::<PartitionId, (PartitionId, Vec<usize>)>::new();
         for (place, key) in keys.enumerate() {
-            places.entry(Token::of(key).partition(partitions)).or_default().push(place);
+            let leaf = layout.leaf_of(key);
+            let group = match grouping {
+                Grouping::Root => layout.ancestry(leaf).last().unwrap_or(leaf),
+                Grouping::Leaf => leaf,
+            };
+            let (narrowest, places) = groups.entry(group).or_insert((leaf, Vec::new()));
+            *narrowest = if narrow { layout.common_ancestor(*narrowest, leaf) } else { group };
+            places.push(place);
         }
-        Ok(places)
+        Ok(groups.into_values().collect())
     }
 }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use super::background::Background;
 use super::batcher::{self, Batcher};
+use super::layout::KnownLayout;
 use super::read_batcher::ReadBatcher;
 use super::retry::{self, WhenBlocked};
 use super::session::Session;
@@ -17,8 +17,8 @@ use super::waiter::{Sending, Waiter};
 use super::way::Way;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::types::{
-    Budget, Change, Command, Error, Freshness, Kind, Limits, Mutation, Outcome, PartitionId,
-    Result, Revision, Seam, SessionId, Token,
+    Budget, Change, Command, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome,
+    PartitionId, Result, Revision, Seam, SessionId,
 };
 
 /// The verbs over a cluster. Cheap to clone; all clones share one session.
@@ -29,8 +29,7 @@ pub struct Client {
     pub(super) seam: Seam,
     pub(super) limits: Limits,
     pub(super) in_flight: Budget,
-    /// How many partitions there are, once that is known.
-    partitions: Arc<OnceCell<u16>>,
+    pub(super) layout: KnownLayout,
     pub(super) batcher: Batcher,
     pub(super) reads: ReadBatcher,
     pub(super) background: Arc<Background>,
@@ -73,24 +72,28 @@ impl Client {
     pub fn new(way: Way, limits: Limits, seam: Seam) -> Client {
         let session = Session::new(seam.clone());
         let in_flight = Budget::new(limits.inflight_bytes);
-        let batcher = Batcher::default();
+        let layout = match &way {
+            Way::Here(_) => KnownLayout::default(),
+            Way::Routed(router) => router.layout(),
+        };
         Client {
             way,
             session,
             seam,
             limits,
             in_flight,
-            partitions: Arc::default(),
-            batcher,
+            layout,
+            batcher: Batcher::default(),
             reads: ReadBatcher::default(),
             background: Arc::default(),
         }
     }
 
-    /// The same for a cluster that is known to have so many partitions.
+    /// The same for a cluster that is known to have so many root partitions.
     #[must_use]
     pub fn among(self, partitions: u16) -> Client {
-        Client { partitions: Arc::new(OnceCell::new_with(Some(partitions))), ..self }
+        self.layout.set_roots(partitions);
+        self
     }
 
     /// Sets the value of a key; its new revision. With `if_revision` only if the key has that revision, 0 for
@@ -224,35 +227,32 @@ impl Client {
         ))
     }
 
-    /// How many partitions there are.
+    /// The partitions, as far as their splits are known.
     ///
     /// # Errors
     /// As [`ask`](Client::ask).
-    pub(super) async fn partitions(&self, timeout: Duration) -> Result<u16> {
-        let partitions = self.partitions.get_or_try_init(|| async {
-            if let Way::Routed(router) = &self.way {
-                return Ok(router.partitions());
-            }
-            let routes: message::Routes =
-                self.ask(message::Route {}.into(), timeout).await?.try_into()?;
-            u16::try_from(routes.partitions).ok().filter(|partitions| *partitions > 0).ok_or_else(
-                || Error::new(Kind::Unavailable, "the node has not joined a cluster yet"),
-            )
-        });
-        partitions.await.copied()
+    pub(super) async fn layout(&self, timeout: Duration) -> Result<Layout> {
+        if self.layout.get().is_none() {
+            let asked = self.ask(message::Route {}.into(), timeout);
+            let routes: message::Routes = Box::pin(asked).await?.try_into()?;
+            self.layout.set_roots(routes.partitions.try_into().unwrap_or(0));
+            self.layout.learn(routes.leaves.iter().map(|leaf| leaf.partition));
+        }
+        let unknown = || Error::new(Kind::Unavailable, "the node has not joined a cluster yet");
+        self.layout.get().ok_or_else(unknown)
     }
 
     /// The partition of a key, where it matters who is asked.
     pub(super) fn partition(&self, key: &[u8]) -> Option<PartitionId> {
         match &self.way {
             Way::Here(_) => None,
-            Way::Routed(router) => Some(router.partition(key)),
+            Way::Routed(_) => self.layout.leaf_of(key),
         }
     }
 
     pub(super) async fn mutate(&self, mutation: Mutation, timeout: Duration) -> Result<Outcome> {
         let room = self.in_flight.take(mutation.weight())?;
-        let partition = mutation.key().and_then(|key| self.partition_of(key));
+        let partition = mutation.key().and_then(|key| self.layout.leaf_of(key));
         match (partition, mutation) {
             (Some(partition), Mutation::Put { key, value, if_revision: None })
                 if batcher::takes(&key, &value) =>
@@ -276,7 +276,7 @@ impl Client {
         timeout: Duration,
     ) -> std::result::Result<Arc<Sending>, (Bytes, Bytes)> {
         let fits = self.limits.check_key(&key).and_then(|()| self.limits.check_value(&value));
-        let partition = self.partition_of(&key).filter(|_| fits.is_ok());
+        let partition = self.layout.leaf_of(&key).filter(|_| fits.is_ok());
         let Some(partition) = partition.filter(|_| batcher::takes(&key, &value)) else {
             return Err((key, value));
         };
@@ -289,14 +289,6 @@ impl Client {
     pub fn close(&self) {
         self.batcher.close();
         self.background.close();
-    }
-
-    /// The partition of a key, if it is known how many there are.
-    fn partition_of(&self, key: &[u8]) -> Option<PartitionId> {
-        match &self.way {
-            Way::Here(_) => self.partitions.get().map(|all| Token::of(key).partition(*all)),
-            Way::Routed(router) => Some(router.partition(key)),
-        }
     }
 
     /// Makes a change to a partition, numbered by the client's own session.
@@ -339,7 +331,7 @@ impl Client {
                     under_way.date(partition, log_time_ms);
                     if partition.is_none() {
                         // So that the next one knows whose time to go by.
-                        self.partitions(left).await?;
+                        self.layout(left).await?;
                     }
                 }
                 _ => return Err(error),
@@ -414,7 +406,10 @@ impl Client {
                 }
             }
             match answer {
-                Ok(reply::Body::Executed(executed)) => Ok(executed),
+                Ok(reply::Body::Executed(executed)) => {
+                    self.layout.learn(executed.leaves.iter().copied());
+                    Ok(executed)
+                }
                 Ok(_) => Err(unexpected()),
                 // Somebody else has a member's address now; the other members are ours.
                 Err(error) if error.kind() == Kind::WrongCluster => {

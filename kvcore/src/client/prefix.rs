@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 
+use super::multi_key::Grouping;
 use super::operations::Client;
 use super::scan::{Query, Scan, behind, fetch, just_behind};
 use crate::rpc::message;
@@ -27,7 +28,7 @@ impl Client {
         self.limits.check_prefix(&prefix)?;
         let query =
             &Query { end: behind(&prefix), start: prefix, freshness, timeout, ..Query::default() };
-        stream::iter(0..self.partitions(timeout).await?)
+        stream::iter(Vec::from_iter(self.layout(timeout).await?.leaves().map(|leaf| leaf.0)))
             .map(|partition| self.count_in(partition, query))
             .buffer_unordered(AT_ONCE)
             .try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))
@@ -107,7 +108,7 @@ impl Client {
         }
         let deletes = pairs.into_iter().map(|pair| Change::Delete { key: pair.key }).collect();
         let mut errors = Vec::new();
-        for outcome in self.batch(deletes, timeout).await? {
+        for outcome in self.batch_by(Grouping::Leaf, None, deletes, timeout).await? {
             match outcome {
                 Ok(outcome) => *deleted += u64::from(outcome == Outcome::Deleted { existed: true }),
                 Err(error) => errors.push(error),

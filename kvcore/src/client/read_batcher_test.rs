@@ -34,6 +34,7 @@ impl Handler for Node {
                 partitions: 2,
                 leaders: vec![1, 1],
                 holders: Vec::new(),
+                leaves: Vec::new(),
                 members: vec![member],
             };
             return async { Ok(routes.into()) }.boxed();
@@ -63,7 +64,7 @@ impl Handler for Node {
                 std::future::pending::<()>().await;
             }
             error.map_or(Ok(()), |kind| Err(Error::new(kind, "refused")))?;
-            Ok(message::Executed { epoch: 1, leader: 0, result: Some(result) }.into())
+            Ok(message::Executed { epoch: 1, result: Some(result), ..Default::default() }.into())
         })
     }
 }

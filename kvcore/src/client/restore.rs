@@ -52,7 +52,8 @@ impl Client {
             let message = "a running cluster keeps its partitions and replication_factor; set them when creating it";
             return Err(Error::new(Kind::InvalidArgument, message));
         }
-        let partitions = self.partitions(timeout).await?;
+        // The nodes pass the steps on to the leaves.
+        let partitions = self.layout(timeout).await?.roots();
         // The threads stop when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(AT_ONCE);
         let (sender, progress) = (chunks.clone(), options.progress.clone());

@@ -14,9 +14,10 @@ use futures::stream::FuturesUnordered;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
+use super::layout::KnownLayout;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Peer, Pool, convert};
-use crate::types::{ClusterId, Error, Kind, NodeId, PartitionId, Result, Token};
+use crate::types::{ClusterId, Error, Kind, NodeId, PartitionId, Result};
 
 /// How long taking a new picture may take.
 const REFRESH: Duration = Duration::from_secs(1);
@@ -35,6 +36,7 @@ struct Inner {
     pool: Pool,
     endpoints: RwLock<Vec<String>>,
     picture: RwLock<Picture>,
+    layout: KnownLayout,
     /// Why no node runs, if this process knows.
     outage: RwLock<Option<Error>>,
     refreshing: AtomicBool,
@@ -45,7 +47,7 @@ struct Inner {
 struct Picture {
     cluster: ClusterId,
     epoch: u64,
-    partitions: u16,
+    /// By partition id.
     leaders: Vec<Option<NodeId>>,
     holders: Vec<Vec<NodeId>>,
     members: BTreeMap<NodeId, String>,
@@ -61,6 +63,7 @@ impl Router {
             pool,
             endpoints: RwLock::new(endpoints),
             picture: RwLock::default(),
+            layout: KnownLayout::default(),
             outage: RwLock::default(),
             refreshing: AtomicBool::new(false),
             turn: AtomicUsize::new(0),
@@ -117,14 +120,9 @@ impl Router {
         self.0.picture.read().cluster
     }
 
-    /// How many partitions there are.
-    pub(super) fn partitions(&self) -> u16 {
-        self.0.picture.read().partitions
-    }
-
-    /// The partition of a key.
-    pub(super) fn partition(&self, key: &[u8]) -> PartitionId {
-        Token::of(key).partition(self.partitions())
+    /// The partitions.
+    pub(super) fn layout(&self) -> KnownLayout {
+        self.0.layout.clone()
     }
 
     /// Every member.
@@ -343,16 +341,24 @@ impl Router {
         for member in &routes.members {
             self.0.pool.set_address(NodeId(member.node), &member.address);
         }
+        self.0.layout.set_roots(partitions);
+        self.0.layout.learn(routes.leaves.iter().map(|leaf| leaf.partition));
+        let nodes = |nodes: Vec<u64>| Vec::from_iter(nodes.into_iter().map(NodeId));
+        let mut leaders = Vec::from_iter(routes.leaders.into_iter().map(convert::node_id));
+        let mut holders = Vec::from_iter(routes.holders.into_iter().map(|it| nodes(it.nodes)));
+        for leaf in routes.leaves {
+            let at = usize::from(convert::partition_id(leaf.partition).0);
+            leaders.resize(leaders.len().max(at + 1), None);
+            holders.resize(holders.len().max(at + 1), Vec::new());
+            if let (Some(leader), Some(holders)) = (leaders.get_mut(at), holders.get_mut(at)) {
+                (*leader, *holders) = (convert::node_id(leaf.leader), nodes(leaf.holders));
+            }
+        }
         *picture = Picture {
             cluster,
             epoch: routes.epoch,
-            partitions,
-            leaders: routes.leaders.into_iter().map(convert::node_id).collect(),
-            holders: routes
-                .holders
-                .into_iter()
-                .map(|holders| holders.nodes.into_iter().map(NodeId).collect())
-                .collect(),
+            leaders,
+            holders,
             members: routes
                 .members
                 .into_iter()
@@ -382,6 +388,7 @@ mod tests {
             partitions: 2,
             leaders: leaders.to_vec(),
             holders: Vec::new(),
+            leaves: Vec::new(),
             members: vec![member(1), member(2)],
         }
     }
@@ -392,6 +399,7 @@ mod tests {
             pool,
             endpoints: RwLock::default(),
             picture: RwLock::default(),
+            layout: KnownLayout::default(),
             outage: RwLock::default(),
             refreshing: AtomicBool::new(true),
             turn: AtomicUsize::new(0),
@@ -406,7 +414,7 @@ mod tests {
     async fn a_leader_that_an_answer_tells_of_is_asked_next() {
         let router = router();
         router.take(routes(5, [1, 1])).unwrap();
-        let told = |leader| message::Executed { epoch: 5, leader, result: None };
+        let told = |leader| message::Executed { epoch: 5, leader, ..Default::default() };
         router.heard(Some(PartitionId(1)), &told(0));
         assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))], "nothing was said");
         router.heard(Some(PartitionId(1)), &told(2));

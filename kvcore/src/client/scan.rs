@@ -99,6 +99,8 @@ struct Part {
     partition: PartitionId,
     /// How many parts there are.
     parts: u16,
+    /// It holds one in so many keys.
+    divisor: u16,
     /// What is still to be fetched.
     start: Bytes,
     end: Option<Bytes>,
@@ -179,10 +181,13 @@ impl Scan {
         if self.parts.is_some() {
             return Ok(());
         }
-        let partitions = self.client.partitions(self.query.timeout).await?;
+        // If one of these splits later, the nodes merge the pages of its leaves.
+        let layout = self.client.layout(self.query.timeout).await?;
+        let partitions = layout.count();
         self.most = (WAITING / usize::from(partitions)).clamp(LEAST_PAGE, limits::PAGE_BYTES);
-        let part = |number| Part {
-            partition: PartitionId(number),
+        let part = |partition| Part {
+            partition,
+            divisor: layout.divisor(partition),
             parts: partitions,
             start: self.query.start.clone(),
             end: self.query.end.clone(),
@@ -193,7 +198,7 @@ impl Scan {
             low: 0,
             fetching: None,
         };
-        self.parts = Some((0..partitions).map(part).collect());
+        self.parts = Some(layout.leaves().map(part).collect());
         Ok(())
     }
 
@@ -318,7 +323,7 @@ impl Part {
     /// About the most that this part may have of the next so many pairs. Keys are spread at random, so its share hardly
     /// ever lies above the mean by more than a few times the root of it.
     fn share(&self, left: u64) -> u64 {
-        let mean = left.div_ceil(self.parts.into());
+        let mean = left.div_ceil(self.divisor.into());
         mean.saturating_add(4 * mean.isqrt() + 4).min(left)
     }
 

@@ -6,7 +6,10 @@
 //!                            1 replica     which replica the stored group belongs to
 //!                            2 applied     how far the log has been applied
 //!                            3 session     session u64 | sequence u64: the answer given to a command
-//!                            4 state       the state of the metadata group
+//!                            4 state       a partition's counters, or the state of the metadata group. Its parts:
+//!                                          0 | partition u16: an assignment
+//!                                          1 | node u64: a member
+//!                                          2: the access policy
 //!                            5 transaction 0: the lowest attempt index that may commit
 //!                                          1 | attempt: locks and staged writes
 //!                                          2 | attempt | participant u16: a commit record
@@ -19,6 +22,7 @@
 //!                                          1 | exact u8 | key or prefix: a subscription
 //!                                          2 | position u64: the chunk of the journal that ends there
 //!                           10 restore     the backup that was or is being restored into the running cluster
+//!                           11 split       the revision step, and whether the partition is sealed
 //! ```
 //!
 //! An attempt is home u16 | index u64 | nonce u64.
@@ -50,6 +54,7 @@ const EXPIRY: u8 = 7;
 const LEASE: u8 = 8;
 const WATCH: u8 = 9;
 const RESTORE: u8 = 10;
+const SPLIT: u8 = 11;
 
 /// What stands before each user's key of a group in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
@@ -133,6 +138,11 @@ pub fn parse_session(stored: &[u8]) -> Option<(SessionId, u64)> {
 /// Where the metadata group keeps its state, in [`Family::Meta`].
 pub fn state(group: GroupId) -> Vec<u8> {
     meta(group, STATE)
+}
+
+/// The key of a part of the metadata.
+pub fn metadata_part(kind: u8, id: &[u8]) -> Vec<u8> {
+    tagged(GroupId::Metadata, STATE, &[kind], id)
 }
 
 /// All of a partition's transaction records in [`Family::Meta`].
@@ -226,6 +236,51 @@ pub fn restore(group: GroupId) -> Vec<u8> {
     meta(group, RESTORE)
 }
 
+/// The key of a partition's split record.
+pub fn split(group: GroupId) -> Vec<u8> {
+    meta(group, SPLIT)
+}
+
+/// What a stored key of a partition belongs to, which decides where it goes in a split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject<'a> {
+    /// The user's key or lease id with these bytes.
+    Key(&'a [u8]),
+    /// The user's key that is the record's value.
+    KeyInValue,
+    /// The keys in a chunk of the journal.
+    Journal,
+    /// A session.
+    Session,
+    /// A transaction that has committed at this home.
+    Decision,
+    /// All keys.
+    Partition,
+    /// Only this Raft group.
+    Group,
+}
+
+/// The subject of a key of a partition; `None` for bytes that this layout does not write.
+pub fn subject(family: Family, stored: &[u8]) -> Option<Subject<'_>> {
+    Some(match (family, stored.get(GROUP_BYTES..)?) {
+        (Family::Data, key) | (Family::Meta, [EXPIRY, 0, key @ ..] | [LEASE, key @ ..]) => {
+            Subject::Key(key)
+        }
+        (_, [EXPIRY, 1 | 2, ..]) => Subject::KeyInValue,
+        (_, [WATCH, 2, ..]) => Subject::Journal,
+        (_, [SESSION, ..]) => Subject::Session,
+        (_, [TRANSACTION, 2, ..]) => Subject::Decision,
+        (_, [ELAPSED | RESTORE] | [WATCH, 0 | 1, ..]) => Subject::Partition,
+        (_, [REPLICA | APPLIED | STATE | SPLIT] | [TRANSACTION, 0 | 1, ..]) => Subject::Group,
+        _ => return None,
+    })
+}
+
+/// A stored key of one group as that of another.
+pub fn regrouped(stored: &[u8], group: GroupId) -> Vec<u8> {
+    data(group, stored.get(GROUP_BYTES..).unwrap_or_default())
+}
+
 fn tagged(group: GroupId, tag: u8, kind: &[u8], rest: &[u8]) -> Vec<u8> {
     [&data_prefix(group)[..], &[tag], kind, rest].concat()
 }
@@ -268,7 +323,7 @@ fn number(group: GroupId) -> u16 {
     match group {
         GroupId::Metadata => METADATA,
         GroupId::Partition(partition) => {
-            debug_assert!(partition.0 < limits::PARTITIONS, "no such partition: {partition}");
+            debug_assert!(partition.0 < limits::PARTITION_IDS, "no such partition: {partition}");
             partition.0
         }
     }
@@ -425,7 +480,7 @@ mod tests {
         let engine = MemoryEngine::new(usize::MAX);
         let mut batch = Batch::new();
         for foreign in
-            [&[0, 1, 255][..], &[0x20, 0, REPLICA], &[0xFF, 0xFE, REPLICA], &[0xFF, 0xFF, 255]]
+            [&[0, 1, 255][..], &[0x40, 0, REPLICA], &[0xFF, 0xFE, REPLICA], &[0xFF, 0xFF, 255]]
         {
             batch.put(Family::Meta, foreign, "foreign");
         }

@@ -6,20 +6,12 @@ use bytes::Bytes;
 
 use super::change::Change;
 use super::state::State;
+use super::store;
 use super::watch::Publisher;
-use crate::engine::{Batch, Engine, Family, View, keys};
+use crate::engine::{Batch, Engine};
 use crate::raft::{Apply, Reply};
-use crate::types::{GroupId, Result};
+use crate::types::Result;
 use crate::wal::Position;
-
-/// The map as it is stored.
-///
-/// # Errors
-/// `Corruption` if it does not parse, `Unsupported` if it is of a newer version; what the view says.
-pub fn stored(view: &dyn View) -> Result<State> {
-    let stored = view.get(Family::Meta, &keys::state(GroupId::Metadata))?;
-    stored.map_or(Ok(State::default()), |bytes| State::decode(&bytes))
-}
 
 /// The state machine, for replaying the log of a stopped node.
 #[cfg(feature = "rocksdb")]
@@ -30,29 +22,33 @@ pub(crate) fn state_machine(engine: Arc<dyn Engine>) -> Box<dyn Apply> {
 /// The metadata group's state on this node.
 pub(super) struct Map {
     engine: Arc<dyn Engine>,
-    state: State,
+    state: Arc<State>,
+    /// Whether it is stored in parts.
+    in_parts: bool,
     publisher: Publisher,
 }
 
 impl Map {
     pub(super) fn new(engine: Arc<dyn Engine>, publisher: Publisher) -> Map {
-        Map { engine, state: State::default(), publisher }
+        Map { engine, state: Arc::default(), in_parts: false, publisher }
     }
 }
 
 impl Apply for Map {
     fn load(&mut self) -> Result<()> {
-        self.state = stored(self.engine.view()?.as_ref())?;
+        let (state, in_parts) = store::read(self.engine.view()?.as_ref())?;
+        (self.state, self.in_parts) = (Arc::new(state), in_parts);
         self.publisher.publish(self.state.clone());
         Ok(())
     }
 
     fn apply(&mut self, _at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
-        let before = self.state.epoch();
-        let decision = self.state.change(Change::decode(payload)?);
+        let mut next = State::clone(&self.state);
+        let decision = next.change(Change::decode(payload)?);
         // Much that is asked changes nothing: it is so already.
-        if self.state.epoch() != before {
-            batch.put(Family::Meta, keys::state(GroupId::Metadata), self.state.encode()?);
+        if next.epoch() != self.state.epoch() {
+            self.in_parts = store::write(&next, self.in_parts.then_some(&self.state), batch)?;
+            self.state = Arc::new(next);
         }
         Ok(Reply::Bytes(decision.encode()?))
     }

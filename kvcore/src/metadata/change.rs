@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::policy::Policy;
+use super::scaling::{Scale, SplitStep};
 use super::state::{Member, Move, State};
 use crate::placement::Replica;
 use crate::types::access::AccessChange;
@@ -181,6 +182,45 @@ pub enum Change {
         /// Random bytes, which a new user keeps.
         session_key: [u8; 16],
     },
+    /// `FoundAt` for a cluster whose partitions split by themselves. This and the later variants need level 6.
+    FoundSplitting {
+        /// The cluster's new id.
+        cluster: ClusterId,
+        /// Its settings.
+        config: ClusterConfig,
+        /// Its first member.
+        founder: NewMember,
+        /// Its feature level.
+        level: FeatureLevel,
+    },
+    /// Changes the settings for replication and splits.
+    Rescale {
+        /// The new replication factor.
+        replication_factor: Option<u8>,
+        /// Whether partitions split by themselves.
+        auto_split: Option<bool>,
+        /// The size above which they do.
+        split_size: Option<u64>,
+    },
+    /// Asks for a partition to be split when that is possible.
+    RequestSplit {
+        /// The partition.
+        partition: PartitionId,
+    },
+    /// Places a partition's children on its nodes.
+    BeginSplit {
+        /// The parent.
+        partition: PartitionId,
+    },
+    /// Records the progress of a split.
+    AdvanceSplit {
+        /// The parent.
+        partition: PartitionId,
+        /// The split's id.
+        split: ReplicaId,
+        /// What has happened.
+        step: SplitStep,
+    },
 }
 
 /// What a change came to.
@@ -218,7 +258,7 @@ impl Decision {
 }
 
 /// The first byte of what is written here.
-const FORMAT: u8 = 3;
+pub(super) const FORMAT: u8 = 3;
 /// The oldest that is read: it lacks the last variants of a change, and the last field of a map.
 const OLDEST: u8 = 2;
 
@@ -253,6 +293,10 @@ impl State {
     /// # Errors
     /// `Internal` if it cannot be encoded.
     pub fn encode(&self) -> Result<Bytes> {
+        if self.level >= level::SCALING {
+            let all = (self, &*self.policy, &self.scale);
+            return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
+        }
         if self.level >= level::ACCESS_CONTROL {
             return encode(&(self, &*self.policy), vec![WITH_LEVEL, self.level, FORMAT]);
         }
@@ -272,24 +316,27 @@ impl State {
             _ => (0, bytes),
         };
         // The oldest format has no bound moves: an empty map at the end.
-        let (mut state, policy): (State, Policy) = match level >= level::ACCESS_CONTROL {
-            true => parse(bytes, &[])?,
-            false => (parse(bytes, &[0])?, Policy::default()),
+        let (mut state, policy, scale): (State, Policy, Scale) = match level {
+            level::SCALING.. => parse(bytes, &[])?,
+            level::ACCESS_CONTROL.. => {
+                parse(bytes, &[]).map(|(state, policy)| (state, policy, Scale::default()))?
+            }
+            _ => (parse(bytes, &[0])?, Policy::default(), Scale::default()),
         };
-        state.policy = policy.into();
-        state.level = level;
+        (state.level, state.policy, state.scale) = (level, policy.into(), scale);
+        state.derive_layout();
         Ok(state)
     }
 }
 
-fn encode(value: &impl Serialize, header: Vec<u8>) -> Result<Bytes> {
+pub(super) fn encode(value: &impl Serialize, header: Vec<u8>) -> Result<Bytes> {
     postcard::to_extend(value, header)
         .map(Bytes::from)
         .map_err(|error| Error::internal("metadata cannot be encoded").because(error))
 }
 
 /// Reads what `encode` wrote; if it is of the oldest format, with `rest` behind it, which that lacks.
-fn parse<T: DeserializeOwned>(bytes: &[u8], rest: &[u8]) -> Result<T> {
+pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8], rest: &[u8]) -> Result<T> {
     let parsed = match bytes.split_first() {
         Some((&FORMAT, bytes)) => postcard::from_bytes(bytes),
         Some((&OLDEST, bytes)) => postcard::from_bytes(&[bytes, rest].concat()),

@@ -3,10 +3,10 @@
 //! One small Raft group holds the metadata. Every node belongs to it and has a full copy: up to
 //! five are voters, the rest are learners.
 //!
-//! - `state`, `members`: the [`State`] (members, the placement table and its epoch, moves in
-//!   progress) and its transitions.
+//! - `state`, `members`, `moves`, `scaling`: the [`State`] (members, the placement table and its epoch, moves
+//!   and splits in progress) and its transitions.
 //! - `change`: a [`Change`] is the only way to alter the state, and results in a [`Decision`].
-//! - `apply`: applies committed changes.
+//! - `apply`: applies committed changes, which `store` writes to the engine.
 //! - `replica`: this node's replica of the group.
 //! - `watch`: publishes the state to the rest of the node ([`Watch`]).
 //!
@@ -16,16 +16,20 @@
 mod apply;
 mod change;
 mod members;
+mod moves;
 mod policy;
 mod replica;
+mod scaling;
 mod state;
+mod store;
 mod watch;
 
 #[cfg(feature = "rocksdb")]
 pub(crate) use apply::state_machine;
-pub use apply::stored;
 pub use change::{Change, Decision, NewMember};
 pub use policy::{Policy, Rights};
 pub use replica::{Metadata, MetadataOptions};
+pub use scaling::{Scale, Split, SplitStep};
 pub use state::{Member, Move, State};
+pub use store::{stored, write as write_state};
 pub use watch::Watch;

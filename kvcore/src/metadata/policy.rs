@@ -14,7 +14,7 @@ use crate::types::access::{
 };
 use crate::types::{Error, Kind, Result, limits};
 
-/// The policy is rewritten with every change of the metadata.
+/// Below feature level 6 the policy is rewritten with every change of the metadata.
 const MAX_BYTES: usize = 512 * 1024;
 
 /// Who may do what.

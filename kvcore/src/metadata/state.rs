@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::change::{Change, Decision, NewMember};
 use super::policy::Policy;
 use super::replica::Metadata;
+use super::scaling::Scale;
 use crate::placement::{Assignment, Replica, Table, Weighted};
-use crate::types::config::{ClusterConfig, Retune, Tuning};
+use crate::types::config::{ClusterConfig, Rescale, Retune, Tuning};
 use crate::types::level::{self, FeatureLevel};
-use crate::types::{ClusterId, Epoch, Error, Kind, NodeId, PartitionId, ReplicaId, Result};
+use crate::types::{ClusterId, Epoch, Error, Kind, Layout, NodeId, PartitionId, ReplicaId, Result};
 
 /// One member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +73,7 @@ pub struct State {
     /// The moves that have begun; at most one for each partition.
     pub moves: BTreeMap<PartitionId, Move>,
     /// The next replica id to be issued.
-    next_replica: u64,
+    pub(super) next_replica: u64,
     /// What may be changed while the cluster runs.
     pub tuning: Tuning,
     /// Nodes that were members once. None of them ever is again: what it promised has been forgotten.
@@ -86,6 +87,9 @@ pub struct State {
     /// The access policy. Stored after the rest, from level 2 on.
     #[serde(skip)]
     pub policy: Arc<Policy>,
+    /// The replication factor and the splits. Stored after the policy, from level 6 on.
+    #[serde(skip)]
+    pub scale: Scale,
 }
 
 impl State {
@@ -99,13 +103,13 @@ impl State {
         self.cluster != ClusterId::default()
     }
 
-    /// The number of partitions.
+    /// The partitions.
     ///
     /// # Errors
     /// `Unavailable` until this node has applied the cluster's founding: `config` holds only defaults before that.
-    pub fn partitions(&self) -> Result<u16> {
+    pub fn layout(&self) -> Result<&Layout> {
         match self.founded() {
-            true => Ok(self.config.partitions),
+            true => Ok(&self.table.layout),
             false => Err(Error::new(
                 Kind::Unavailable,
                 "the node has not loaded the cluster metadata yet; retry later",
@@ -127,7 +131,7 @@ impl State {
     /// never makes a group smaller.
     pub fn replication_factor(&self) -> usize {
         let staying = self.members.values().filter(|member| !member.leaving);
-        usize::from(self.config.replication_factor).min(staying.count())
+        usize::from(self.scaling().replication_factor).min(staying.count())
     }
 
     /// How many replicas a partition has on members that are not dead.
@@ -180,9 +184,12 @@ impl State {
         replica.0 < self.next_replica && self.hosted(partition, node) != Some(replica)
     }
 
-    /// The metadata of a cluster that is yet to be founded, and will keep this policy.
-    pub(crate) fn unfounded(policy: Policy) -> State {
-        State { level: level::SUPPORTED, policy: Arc::new(policy), ..State::default() }
+    /// The metadata of a cluster that is yet to be founded, and will keep this policy and setting.
+    pub(crate) fn unfounded(policy: Policy, auto_split: bool) -> State {
+        let mut state =
+            State { level: level::SUPPORTED, policy: Arc::new(policy), ..State::default() };
+        state.scale.auto_split = Some(auto_split);
+        state
     }
 
     /// The id that a founder's replica of a partition gets.
@@ -196,6 +203,20 @@ impl State {
             Change::Found { cluster, config, founder } => self.found(cluster, config, founder, 0),
             Change::FoundAt { cluster, config, founder, level } => {
                 self.found(cluster, config, founder, level)
+            }
+            Change::FoundSplitting { cluster, config, founder, level } => {
+                if !self.founded() {
+                    self.scale.auto_split.get_or_insert(true);
+                }
+                self.found(cluster, config, founder, level)
+            }
+            Change::Rescale { replication_factor, auto_split, split_size } => self
+                .rescale(Rescale { replication_factor, auto_split, split_size })
+                .map_or_else(|error| refused(error.kind(), error.message()), |()| Decision::Done),
+            Change::RequestSplit { partition } => self.request_split(partition),
+            Change::BeginSplit { partition } => self.begin_split(partition),
+            Change::AdvanceSplit { partition, split, step } => {
+                self.advance_split(partition, split, step)
             }
             Change::Join { member, replaces } => self.join(member, replaces, 0),
             Change::JoinAt { member, replaces, level } => self.join(member, replaces, level),
@@ -264,178 +285,6 @@ impl State {
             }
         }
         self.advance();
-        Decision::Done
-    }
-
-    fn begin(
-        &mut self,
-        partition: PartitionId,
-        add: Option<NodeId>,
-        remove: Option<ReplicaId>,
-    ) -> Decision {
-        let Some(assignment) = self.table.assignment(partition) else {
-            return refused(Kind::NotFound, "no such partition");
-        };
-        if self.moves.contains_key(&partition) {
-            return refused(Kind::Unavailable, "the partition has a move in progress; retry later");
-        }
-        let held = |node: NodeId| assignment.replicas.iter().any(|replica| replica.node == node);
-        let leaving = match remove {
-            None => None,
-            Some(id) => match assignment.replicas.iter().find(|replica| replica.id == id) {
-                Some(replica) => Some(*replica),
-                None => return refused(Kind::NotFound, "no such replica"),
-            },
-        };
-        match add {
-            Some(node) if !self.members.get(&node).is_some_and(Member::stays) => {
-                return refused(Kind::NotFound, "the target node is leaving, dead or not a member");
-            }
-            Some(node) if held(node) => {
-                return refused(Kind::InvalidArgument, "the node holds the partition already");
-            }
-            None if leaving.is_none() => {
-                return refused(Kind::InvalidArgument, "a move must add or remove a replica");
-            }
-            None if assignment.replicas.len() < 2 => {
-                return refused(Kind::InvalidArgument, "the last replica cannot leave");
-            }
-            _ => {}
-        }
-        let add = add.map(|node| Replica { id: self.issue(), node });
-        self.moves.insert(partition, Move { add, remove: leaving, lost: false });
-        self.advance();
-        Decision::Done
-    }
-
-    fn commit(&mut self, partition: PartitionId, step: Move) -> Decision {
-        if self.moves.get(&partition) != Some(&step) {
-            // It was committed before, by a leader that did not live to hear of it.
-            return Decision::Done;
-        }
-        self.moves.remove(&partition);
-        self.bound.remove(&partition);
-        let destination = step.add.map(|replica| replica.node);
-        if let Some(assignment) = self.table.assignment_mut(partition) {
-            assignment.replicas.retain(|replica| Some(*replica) != step.remove);
-            assignment.replicas.extend(step.add);
-            let left = step.remove.map(|replica| replica.node);
-            if assignment.preferred.is_none() || assignment.preferred == left {
-                let stays = assignment.replicas.first().map(|replica| replica.node);
-                assignment.preferred = destination.or(stays);
-            }
-        }
-        self.advance();
-        Decision::Done
-    }
-
-    fn abort(&mut self, partition: PartitionId, step: Move) -> Decision {
-        if step.lost {
-            // What it replaces is damaged, and by now deleted.
-            return refused(
-                Kind::InvalidArgument,
-                "cannot abort the replacement of a corrupt replica",
-            );
-        }
-        if self.moves.get(&partition) == Some(&step) {
-            if self.bound.contains_key(&partition) {
-                return refused(Kind::Unavailable, "the group may already have applied the move");
-            }
-            self.moves.remove(&partition);
-            self.advance();
-        }
-        Decision::Done
-    }
-
-    fn replace(&mut self, partition: PartitionId, damaged: ReplicaId) -> Decision {
-        if let Some(step) = self.moves.get(&partition).copied() {
-            let Some(coming) = step.add.filter(|coming| coming.id == damaged) else {
-                return refused(
-                    Kind::Unavailable,
-                    "the partition has a move in progress; retry later",
-                );
-            };
-            // It may have a vote by now, which must not be forgotten. Damaged or not, the others can make the
-            // move or release it; then it is replaced like any other.
-            if self.bound.contains_key(&partition) {
-                return refused(Kind::Unavailable, "the group may already have applied the move");
-            }
-            let add = Some(Replica { id: self.issue(), ..coming });
-            self.moves.insert(partition, Move { add, ..step });
-            self.advance();
-            return Decision::Done;
-        }
-        let Some(assignment) = self.table.assignment(partition) else {
-            return refused(Kind::NotFound, "no such partition");
-        };
-        let Some(leaving) = assignment.replicas.iter().find(|replica| replica.id == damaged) else {
-            // It was replaced before; the answer was lost.
-            return Decision::Done;
-        };
-        let others = assignment.replicas.iter().filter(|replica| replica.id != damaged);
-        let alive = |replica: &&Replica| self.members.get(&replica.node).is_some_and(|m| !m.dead);
-        if assignment.replicas.len() < 2 {
-            return refused(Kind::InvalidArgument, "cannot rebuild the partition's only replica");
-        }
-        // The change could not be agreed on, and what is left of the damaged one would be deleted.
-        if others.filter(alive).count() * 2 <= assignment.replicas.len() {
-            return refused(
-                Kind::InvalidArgument,
-                "cannot rebuild the replica: the other live replicas are not a quorum",
-            );
-        }
-        let (remove, node) = (Some(*leaving), leaving.node);
-        let add = Some(Replica { id: self.issue(), node });
-        self.moves.insert(partition, Move { add, remove, lost: true });
-        self.advance();
-        Decision::Done
-    }
-
-    fn confirm(
-        &self,
-        partition: PartitionId,
-        step: Option<Move>,
-        destined: &[Replica],
-    ) -> Decision {
-        if self.moves.get(&partition).copied() == step && self.destined(partition) == destined {
-            return Decision::Done;
-        }
-        refused(Kind::Unavailable, "the cluster metadata changed concurrently")
-    }
-
-    fn bind(&mut self, partition: PartitionId, step: Move, destined: &[Replica]) -> Decision {
-        let stranger = |coming: Replica| !self.members.contains_key(&coming.node);
-        if !self.bound.contains_key(&partition) && step.add.is_some_and(stranger) {
-            return refused(Kind::Unavailable, "the target node of the move is not a member");
-        }
-        let confirmed = self.confirm(partition, Some(step), destined);
-        if confirmed == Decision::Done {
-            self.advance();
-            // Always anew: what somebody says late of the time before does not hold for this one.
-            self.bound.insert(partition, self.epoch());
-        }
-        confirmed
-    }
-
-    fn release(&mut self, partition: PartitionId, bound: Epoch) -> Decision {
-        if self.bound.get(&partition) == Some(&bound) {
-            self.bound.remove(&partition);
-            self.advance();
-        }
-        Decision::Done
-    }
-
-    fn prefer(&mut self, partition: PartitionId, node: NodeId) -> Decision {
-        let Some(assignment) = self.table.assignment_mut(partition) else {
-            return refused(Kind::NotFound, "no such partition");
-        };
-        if !assignment.replicas.iter().any(|replica| replica.node == node) {
-            return refused(Kind::NotFound, "the node does not hold the partition");
-        }
-        if assignment.preferred != Some(node) {
-            assignment.preferred = Some(node);
-            self.advance();
-        }
         Decision::Done
     }
 

@@ -460,5 +460,5 @@ fn a_map_of_the_format_before_moves_were_bound_is_read() {
 
 #[test]
 fn the_partition_count_is_unknown_before_the_founding() {
-    assert_eq!(State::default().partitions().unwrap_err().kind(), Kind::Unavailable);
+    assert_eq!(State::default().layout().unwrap_err().kind(), Kind::Unavailable);
 }

@@ -20,7 +20,7 @@ impl Publisher {
         (Publisher(Arc::new(sender)), watch)
     }
 
-    pub(super) fn publish(&self, state: State) {
-        self.0.send_replace(Arc::new(state));
+    pub(super) fn publish(&self, state: Arc<State>) {
+        self.0.send_replace(state);
     }
 }

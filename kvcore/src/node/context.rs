@@ -20,7 +20,7 @@ use crate::metadata::{Change, Decision, Metadata, State};
 use crate::partition::ExpiryLimit;
 use crate::raft::Group;
 use crate::rpc::Pool;
-use crate::rpc::message::{self, reply, request};
+use crate::rpc::message::{self, executed, reply, request};
 use crate::types::config::NodeOptions;
 use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result, Seam};
 
@@ -59,6 +59,8 @@ pub(super) struct Vitals {
     pub(super) bytes: u64,
     /// What is free on its disk, beyond what it holds back; None in memory.
     pub(super) room: Option<u64>,
+    /// For a node in memory, what is free below its limit.
+    pub(super) memory_room: u64,
     /// The partitions whose replica there has no working leader.
     pub(super) leaderless: Vec<u32>,
 }
@@ -70,6 +72,9 @@ pub(super) struct Measured {
     pub(super) bytes: u64,
     /// Whether it had all of its partition: one that has just come gets most of that later.
     pub(super) whole: bool,
+    /// Its count of operations, and their recent rate per second.
+    pub(super) requests: u64,
+    pub(super) rate: u64,
 }
 
 /// Counters of the background scrub.
@@ -117,6 +122,11 @@ impl Core {
     /// The newest map here.
     pub(super) fn state(&self) -> Arc<State> {
         self.metadata.state()
+    }
+
+    /// The answer to an operation that was executed here.
+    pub(super) fn executed(&self, result: Option<executed::Result>) -> message::Executed {
+        message::Executed { epoch: self.state().epoch().0, result, ..Default::default() }
     }
 
     /// The groups with a replica here, that of metadata among them.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -19,6 +19,7 @@ use crate::partition::{ReadPools, Replica, ReplicaOptions};
 use crate::raft::Confirmer;
 use crate::raft::blocking_in_place;
 use crate::rpc::Pool;
+use crate::rpc::message::SplitProgress;
 use crate::types::config::NodeConfig;
 use crate::types::{Error, GroupId, Kind, NodeId, PartitionId, ReplicaId, Result, Seam};
 use crate::wal::Tag;
@@ -40,6 +41,8 @@ pub(super) struct Host {
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// Some have left, and what they kept is still here.
     left: AtomicBool,
+    /// The progress of the splits here, by their ids.
+    pub(super) splits: Mutex<BTreeMap<ReplicaId, SplitProgress>>,
 }
 
 impl Host {
@@ -64,6 +67,7 @@ impl Host {
             alarm,
             replicas,
             left,
+            splits: Mutex::default(),
             reads: ReadPools::default(),
         }
     }
@@ -83,7 +87,18 @@ impl Host {
         self.replicas.read().values().cloned().collect()
     }
 
-    /// Says that a replica here has come upon damage.
+    /// The progress of a split here.
+    pub(super) fn split_progress(&self, split: ReplicaId) -> SplitProgress {
+        self.splits.lock().get(&split).copied().unwrap_or_default()
+    }
+
+    /// Forgets a split that has ended. If it was cancelled, its copy remains to be deleted.
+    pub(super) fn end_split(&self, split: ReplicaId) {
+        self.splits.lock().remove(&split);
+        self.left.store(true, Ordering::Release);
+    }
+
+    /// Has the replicas reconciled now: one has come upon damage, or can be started.
     pub(super) fn raise_alarm(&self) {
         self.alarm.notify_one();
     }
@@ -100,7 +115,12 @@ impl Host {
     /// The first one of those that a replica could not be run for; all others are.
     pub(super) async fn reconcile(&self, state: &State) -> Result<()> {
         let mut all = Ok(());
-        for partition in (0..state.config.partitions).map(PartitionId) {
+        for partition in (0..=u16::MAX).map(PartitionId).take(state.table.partitions.len()) {
+            // A child may start empty only after its split has finished, when a quorum is known to have its state.
+            let split = state.split_creating(partition);
+            if split.is_some_and(|split| !self.split_progress(split.id).built) {
+                continue;
+            }
             let wanted = state.hosted(partition, self.node);
             let done = self.settle(state, partition, wanted).await;
             all = all.and(done.map_err(|error| error.with("partition", partition)));
@@ -282,10 +302,15 @@ impl Host {
             return busy;
         }
         // On disk before the log forgets the replica, and with them the map that says so, as in `forget`.
-        let engine = self.storage.engine();
+        let (engine, storage, tags) = (self.storage.engine(), self.storage.clone(), gone.clone());
         let erased = tokio::task::spawn_blocking(move || {
             let view = engine.view()?;
             for group in holds.keys() {
+                // A later split may have built a child here since the map was read.
+                let owner = storage.owner(*group).ok().flatten();
+                if tags.iter().all(|tag| tag.group != *group || owner > Some(tag.replica)) {
+                    continue;
+                }
                 let batch = erasure(view.as_ref(), &keys::stored(*group));
                 engine.write_waiting(&batch, ERASE)?;
             }

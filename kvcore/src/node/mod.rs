@@ -37,6 +37,7 @@ mod storage;
 pub use admin::ring_status::{
     MoveStatus, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, parse,
 };
+pub use admin::scaling::{PartitionStatus, PlannedSplit, ScalingPlan, ScalingStatus, SplitStatus};
 pub use admin::status::{MemberStatus, Report, Status};
 pub use admin::upgrade::{MemberLevel, UpgradeStatus};
 pub use context::Departure;

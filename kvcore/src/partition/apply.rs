@@ -15,6 +15,7 @@ use super::prefetch::{self, Stored};
 use super::readers::{ReadPools, Readers};
 use super::records;
 use super::sessions::{Sessions, Verdict, untimely};
+use super::split::{self, Tracker};
 use super::transactions::{self, Locks};
 use super::watch::{Feed, Journal};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
@@ -54,6 +55,8 @@ pub(super) struct Partition {
     pub(super) expiry: expiry::apply::State,
     pub(super) journal: Journal,
     pub(super) restore: Restore,
+    pub(super) split: split::apply::Record,
+    pub(super) tracker: Tracker,
     /// That of the header, for who proposes.
     log_time: LogTime,
     sessions: Sessions,
@@ -106,6 +109,8 @@ impl Partition {
             expiry: expiry::apply::State::default(),
             journal: Journal::new(group, Feed::default()),
             restore: Restore::default(),
+            split: Default::default(),
+            tracker: Tracker::default(),
             log_time: LogTime::default(),
             sessions: Sessions::new(group, session_limit),
             unwritten: Unwritten::default(),
@@ -186,7 +191,7 @@ impl Partition {
     }
 
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Outcome {
-        self.header.revision += 1;
+        self.header.revision += self.split.step();
         self.store(key, value, self.header.revision, batch);
         Outcome::Put { revision: self.header.revision }
     }
@@ -227,13 +232,20 @@ impl Partition {
     pub(super) fn delete(&mut self, key: &[u8], batch: &mut Batch) -> Result<Outcome> {
         let existed = self.stored(key, batch)?.revision != 0;
         if existed {
-            self.header.revision += 1;
+            self.header.revision += self.split.step();
             self.remove(key, self.header.revision, batch)?;
         }
         Ok(Outcome::Deleted { existed })
     }
 
+    fn refuses_all(&self) -> bool {
+        self.split.sealed && !planted(Bug::ServingParent)
+    }
+
     fn run(&mut self, command: &Command<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
+        if self.refuses_all() {
+            return Ok(Outcome::Sealed);
+        }
         if !command.mutation.has_session() {
             return self.change(&command.mutation, batch);
         }
@@ -271,6 +283,8 @@ impl Apply for Partition {
         self.expiry.load(view.as_ref(), self.group)?;
         self.journal.load(view.as_ref())?;
         self.restore.load(view.as_ref(), self.group)?;
+        self.split = split::apply::Record::read(view.as_ref(), self.group)?;
+        self.tracker.loaded(self.split.sealed);
         self.sessions.load(view.as_ref())
     }
 
@@ -288,6 +302,10 @@ impl Apply for Partition {
 
     fn apply(&mut self, at: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply> {
         let entry = Entry::decode(payload)?;
+        if self.refuses_all() {
+            // Not even the clocks advance: nodes copy the state at different times.
+            return Ok(Reply::Outcomes(vec![Outcome::Sealed; entry.commands.len()]));
+        }
         self.sessions.level = entry.level;
         transactions::apply::begin_entry(&self.locks, at.index);
         self.header.time_ms = self.header.time_ms.max(entry.time_ms);
@@ -304,12 +322,19 @@ impl Apply for Partition {
         Ok(Reply::Outcomes(outcomes?))
     }
 
+    fn wrote(&mut self, batch: &Batch) {
+        self.tracker.wrote(batch);
+    }
+
     fn written(&mut self) {
         self.unwritten = Unwritten::default();
         self.prefetched = HashMap::new();
         self.locks.written();
         self.expiry.written();
         self.journal.written();
+        if self.split.sealed {
+            self.journal.feed.end_polls();
+        }
     }
 }
 

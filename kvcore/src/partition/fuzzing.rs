@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::entry::Entry;
-use super::{apply, elapsed, expiry, records, sessions, transactions, watch};
+use super::{apply, elapsed, expiry, records, sessions, split, transactions, watch};
 use crate::types::watch::Filter;
 use crate::types::{Error, Kind, Result};
 
@@ -13,7 +13,7 @@ use crate::types::{Error, Kind, Result};
 pub type Rewrite = fn(&[u8]) -> Result<Bytes>;
 
 /// All records of this floor that lie on disk.
-pub const RECORDS: [Rewrite; 11] = [
+pub const RECORDS: [Rewrite; 12] = [
     |bytes| Entry::decode(bytes)?.encode(),
     rewrite::<apply::Header>,
     rewrite::<sessions::Header>,
@@ -28,6 +28,7 @@ pub const RECORDS: [Rewrite; 11] = [
         let changes = watch::apply::changes(bytes)?;
         Ok(changes.iter().map(records::encode).collect::<Result<Vec<_>>>()?.concat().into())
     },
+    rewrite::<split::apply::Record>,
 ];
 
 fn rewrite<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Bytes> {

@@ -11,7 +11,7 @@
 //!   point-in-time `view`. `readers` runs reads that may block on the disk.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
-//! - `backup` exports a pinned view, and restores keys.
+//! - `backup` exports a pinned view, and restores keys. `split` seals the partition and builds its children.
 //! - `entry` and `records` encode log entries and stored records.
 //! - `verify` checks the data of a stopped node, and `fuzzing` exposes the decoders.
 //!
@@ -34,6 +34,7 @@ mod readers;
 mod records;
 mod replica;
 mod sessions;
+mod split;
 mod transactions;
 mod verify;
 mod view;
@@ -46,6 +47,7 @@ pub use backup::{Export, Importer, Pinned, Summary, commits};
 pub use expiry::{Attaching, Expires, ExpiryLimit, LeaseState};
 pub use readers::{ReadPools, Readers};
 pub use replica::{Replica, ReplicaOptions};
+pub use split::{Copied, Copier};
 pub use transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 pub use verify::{Tally, audit, audit_entry};
 pub use view::{Moment, Pair, Span, Value};

@@ -265,7 +265,10 @@ async fn propose(
         Ok(Reply::Outcomes(outcomes)) if outcomes.len() == answers.len() => {
             for (answer, outcome) in answers.into_iter().zip(outcomes) {
                 // Whoever gave up waiting has its answer in the session.
-                drop(answer.send(Ok(outcome)));
+                drop(answer.send(match outcome {
+                    Outcome::Sealed => Err(Error::sealed()),
+                    outcome => Ok(outcome),
+                }));
             }
             return;
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use super::log_time::Calendar;
 use super::propose::Proposer;
 use super::read_index::Barrier;
 use super::readers::{ReadPools, Readers};
+use super::split::Tracker;
 use super::transactions::{Locks, Reservations, TURN_WAIT};
 use super::view::{Moment, Span, Value};
 use super::watch::Feed;
@@ -79,6 +80,9 @@ pub struct Replica {
     pub(super) feed: Feed,
     /// Whether a restore is in progress.
     pub(super) restoring: Arc<AtomicBool>,
+    pub(super) tracker: Tracker,
+    /// The operations that it has served as the leader.
+    pub requests: AtomicU64,
 }
 
 impl Replica {
@@ -97,7 +101,7 @@ impl Replica {
         );
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
         let (locks, feed) = (apply.locks.clone(), apply.journal.feed.clone());
-        let restoring = apply.restore.flag();
+        let (restoring, tracker) = (apply.restore.flag(), apply.tracker.clone());
         let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone());
         let group = Group::start(GroupOptions {
@@ -131,6 +135,8 @@ impl Replica {
             waiters: Waiters::default(),
             feed,
             restoring,
+            tracker,
+            requests: AtomicU64::default(),
         })
     }
 
@@ -196,7 +202,7 @@ impl Replica {
         if self.group.leads_alone().await.is_none() {
             self.barrier.pass().await?;
         }
-        self.group.look(|| Ok(()))
+        self.group.look(|| self.check_unsealed())
     }
 
     /// The value of a key with its revision, and how it was read: as wanted, or better. A replica that does
@@ -360,7 +366,7 @@ impl Replica {
         wanted: Consistency,
         look: impl Fn() -> Result<T>,
     ) -> Result<(T, Consistency)> {
-        let look = || self.group.look(&look);
+        let look = || self.group.look(|| self.check_unsealed().and_then(|()| look()));
         match wanted {
             Consistency::Stale => {
                 if !self.group.votes() {
@@ -410,7 +416,7 @@ impl Replica {
             )
             .with("partition", self.partition));
         }
-        Ok(read)
+        self.check_unsealed().map(|()| read)
     }
 
     /// Stops the replica.

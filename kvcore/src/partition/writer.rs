@@ -102,9 +102,10 @@ impl Replica {
             .await
     }
 
-    /// Whether a mutation conflicts with a lock or an older reservation, or finds the lock table full.
+    /// Whether a mutation conflicts with a lock or an older reservation, or may take no locks now.
     pub fn must_wait(&self, mutation: &Mutation, priority: Priority) -> bool {
-        matches!(mutation, Mutation::Prepare { .. }) && self.locks.is_full()
+        matches!(mutation, Mutation::Prepare { .. })
+            && (self.locks.is_full() || self.tracker.is_draining())
             || self.locks.blocks(mutation.accesses())
             || self.reservations.hold_back(priority, || Arc::new(mutation.accesses().collect()))
     }

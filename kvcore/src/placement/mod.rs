@@ -26,6 +26,8 @@
 //!
 //! `plan` lists the steps to the target. Each adds, removes or replaces one replica.
 //! Under-replicated partitions come first.
+//!
+//! All of this counts partitions. `skew` proposes exchanges where their bytes or requests are uneven.
 
 mod leaders;
 mod level;
@@ -34,10 +36,12 @@ mod plan;
 mod replicas;
 mod ring;
 mod share;
+mod skew;
 mod table;
 mod target;
 
 pub use plan::{Step, plan};
 pub use ring::{Ring, Weighted};
+pub use skew::{Shift, relief};
 pub use table::{Assignment, Replica, Table};
 pub use target::{Goal, Target, target};

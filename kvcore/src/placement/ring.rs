@@ -33,7 +33,7 @@ pub struct Ring {
 
 impl Ring {
     /// Places `vnodes` virtual nodes for each member of weight 1, in proportion for others and at
-    /// least one for each, among `partitions` (a power of two). The order of the members does not
+    /// least one for each, among `partitions` equal ranges. The order of the members does not
     /// matter.
     pub fn new(members: &[Weighted], vnodes: u32, partitions: u16) -> Ring {
         let mut nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
@@ -46,7 +46,8 @@ impl Ring {
             let count = u32::try_from(count.saturating_add(500) / 1000).unwrap_or(u32::MAX);
             for vnode in 0..count.max(1) {
                 let token = position(member.node, vnode);
-                if let Some(arc) = arcs.get_mut(usize::from(token.partition(partitions).0)) {
+                let nth = (u128::from(token.0) * u128::from(partitions)) >> 64;
+                if let Some(arc) = arcs.get_mut(nth as usize) {
                     arc.push((token, place));
                 }
             }

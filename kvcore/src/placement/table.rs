@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Epoch, NodeId, PartitionId, ReplicaId};
+use crate::types::{Epoch, Layout, NodeId, PartitionId, ReplicaId};
 
 /// One node's copy of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -34,14 +34,22 @@ impl Assignment {
 pub struct Table {
     /// The version: +1 for each committed change.
     pub epoch: Epoch,
-    /// One assignment for each partition, in their order.
+    /// The assignments by partition id. One without replicas is of a partition that has split or does not exist.
     pub partitions: Vec<Assignment>,
+    /// Which partitions serve. Not stored: the metadata derives it.
+    #[serde(skip)]
+    pub layout: Layout,
 }
 
 impl Table {
     /// A table of `partitions` partitions that nobody holds, at epoch 0.
     pub fn empty(partitions: u16) -> Table {
-        Table { epoch: Epoch(0), partitions: vec![Assignment::default(); usize::from(partitions)] }
+        let layout = Layout::new(partitions);
+        Table {
+            epoch: Epoch(0),
+            partitions: vec![Assignment::default(); partitions.into()],
+            layout,
+        }
     }
 
     /// Where `partition` is; None if there is no such partition.
@@ -57,17 +65,17 @@ impl Table {
 
     /// How many replicas `node` holds.
     pub fn replicas_on(&self, node: NodeId) -> usize {
-        self.partitions.iter().filter(|partition| partition.replica_on(node).is_some()).count()
+        self.iter().filter(|(_, partition)| partition.replica_on(node).is_some()).count()
     }
 
     /// How many partitions `node` is the preferred leader of.
     pub fn leaders_on(&self, node: NodeId) -> usize {
-        self.partitions.iter().filter(|partition| partition.preferred == Some(node)).count()
+        self.iter().filter(|(_, partition)| partition.preferred == Some(node)).count()
     }
 
-    /// Every partition with its assignment, in their order.
+    /// Every leaf with its assignment, in token order.
     pub fn iter(&self) -> impl Iterator<Item = (PartitionId, &Assignment)> {
-        (0..=u16::MAX).map(PartitionId).zip(&self.partitions)
+        self.layout.leaves().filter_map(|leaf| Some((leaf, self.assignment(leaf)?)))
     }
 }
 

@@ -27,7 +27,7 @@ pub struct Goal {
 /// The target for a cluster of these members, in which as little moves as is needed.
 ///
 /// - `current`: for each partition the nodes that hold it, with the moves that have begun counted
-///   as done. Its length, a power of two up to 4096, is the number of partitions.
+///   as done. Its length, up to 4096, is the number of partitions.
 /// - `preferred`: for each partition its preferred leader now, if it has one. What is missing at
 ///   the end counts as none.
 /// - `members`: every member that has not been removed, whether alive or not, in any order. Of

@@ -46,6 +46,7 @@ pub(crate) use blocking::{blocking, blocking_in_place};
 pub use group::idle::Idle;
 pub use group::voters::Voters;
 pub use group::{Group, GroupOptions, Health};
+pub(crate) use group_lock::Hold;
 pub use replication::confirmer::Confirmer;
 pub use snapshot::staging::Staging;
 pub use storage::log_store::{LogStore, Weight};

@@ -338,6 +338,8 @@ pub enum Outcome {
         /// Whether a candidate was locked or not due.
         skipped: bool,
     },
+    /// The partition has been sealed for a split. Nothing was changed, and this is not remembered.
+    Sealed,
 }
 
 /// The result of one write of a batch or transaction. Unlike [`Outcome`] it cannot nest, so corrupt bytes cannot
@@ -391,6 +393,7 @@ impl Outcome {
                 return Err(Error::check_failed(check, revision));
             }
             Outcome::Contended => return Err(Error::locked()),
+            Outcome::Sealed => return Err(Error::sealed()),
             Outcome::NotAnInteger => {
                 return invalid(
                     "the value is not a decimal integer of 64 bits; put one, or delete the key",

@@ -1,4 +1,5 @@
-//! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), and restores (level 5).
+//! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), restores (level 5) and
+//! splits (level 6).
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::expiry::LeaseId;
-use super::ids::{PartitionId, Revision};
+use super::ids::{PartitionId, ReplicaId, Revision};
 use super::transaction::{Access, Priority};
 use super::watch::Filter;
 
@@ -54,6 +55,10 @@ pub enum Coordination<B = Bytes> {
     Unsubscribe(Vec<Filter<B>>),
     /// A step in restoring the backup with this id.
     Restore(u64, RestoreStep<B>),
+    /// Makes the partition immutable for the split with this id, unless that was cancelled or a transaction holds locks.
+    Seal(ReplicaId),
+    /// Ensures that the split with this id, and every earlier one, never seals the partition.
+    CancelSplit(ReplicaId),
 }
 
 /// A step of a restore. Each can be repeated, and answers whether the partition still takes the backup's keys.
@@ -108,7 +113,10 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             Coordination::Acquire { key, value, .. } => bytes(key) + bytes(value),
             Coordination::SetTtl { key, .. } => bytes(key),
             Coordination::Restore(_, RestoreStep::Records(records)) => bytes(records),
-            Coordination::Lease(..) | Coordination::Restore(..) => 0,
+            Coordination::Lease(..)
+            | Coordination::Restore(..)
+            | Coordination::Seal(_)
+            | Coordination::CancelSplit(_) => 0,
             Coordination::Expire { keys, .. } => keys.iter().map(bytes).sum(),
             Coordination::Subscribe { filter, .. } => bytes(&filter.key),
             Coordination::Unsubscribe(filters) => filters.iter().map(|it| bytes(&it.key)).sum(),

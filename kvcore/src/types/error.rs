@@ -160,6 +160,11 @@ impl Error {
         .blocked()
     }
 
+    /// The refusal by a partition whose keys belong to its children now.
+    pub(crate) fn sealed() -> Error {
+        Error::new(Kind::Unavailable, "the partition is being split; retry")
+    }
+
     /// The `Conflict` of a commit whose check has failed. `revision` is the key's, or `None` for a range.
     pub(crate) fn check_failed(check: u32, revision: Option<Revision>) -> Error {
         let message = match revision {

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::error::{Error, Kind};
-use super::limits::PARTITIONS;
+use super::limits::PARTITION_IDS;
 
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty), $show:literal) => {
@@ -41,7 +41,7 @@ id!(
     "{:032x}"
 );
 id!(
-    /// A partition's number, from 0. Partitions are equal ranges of the token space.
+    /// A partition's number, which stands for one range of the token space. A split creates two new numbers.
     PartitionId(u16),
     "{}"
 );
@@ -63,8 +63,8 @@ id!(
     "{:016x}"
 );
 
-/// Per-partition counter, +1 for each applied mutation. An absent key has revision 0; revisions
-/// compare only within a partition.
+/// Per-partition counter that grows with each applied mutation. An absent key has revision 0; revisions
+/// compare only within a partition. A key's revisions keep growing when its partition splits.
 pub type Revision = u64;
 
 macro_rules! parse_hex {
@@ -110,7 +110,7 @@ impl GroupId {
         if number == Self::METADATA {
             return Some(GroupId::Metadata);
         }
-        let partition = u16::try_from(number).ok().filter(|number| *number < PARTITIONS);
+        let partition = u16::try_from(number).ok().filter(|number| *number < PARTITION_IDS);
         partition.map(|partition| GroupId::Partition(PartitionId(partition)))
     }
 }
@@ -139,10 +139,10 @@ mod tests {
 
     #[test]
     fn a_group_is_known_by_its_number() {
-        for group in [GroupId::Metadata, GroupId::Partition(PartitionId(4095))] {
+        for group in [GroupId::Metadata, GroupId::Partition(PartitionId(16_383))] {
             assert_eq!(GroupId::from_number(group.number()), Some(group));
         }
-        for none in [4096, 65_535, 70_000] {
+        for none in [16_384, 65_535, 70_000] {
             assert_eq!(GroupId::from_number(none), None);
         }
     }

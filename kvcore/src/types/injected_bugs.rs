@@ -41,6 +41,10 @@ pub enum Bug {
     UnresolvedCut,
     /// A leader takes the quorum of its term's first entry as the confirmation of every later read.
     StaleConfirmation,
+    /// A partition still serves after it has been sealed for a split.
+    ServingParent,
+    /// The children of a split do not inherit their parent's sessions.
+    UninheritedSessions,
 }
 
 /// Whether that bug is planted.

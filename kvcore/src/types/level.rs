@@ -22,8 +22,10 @@ pub const COORDINATION: FeatureLevel = 4;
 /// Partitions log the restore of a backup into a running cluster.
 pub const RESTORE: FeatureLevel = 5;
 
+/// Partitions split, the replication factor can change, and the metadata is stored in parts.
+pub const SCALING: FeatureLevel = 6;
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = RESTORE;
+pub const SUPPORTED: FeatureLevel = SCALING;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

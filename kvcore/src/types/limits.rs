@@ -65,6 +65,8 @@ pub const ANSWERS_BYTES: usize = 32 * 1024 * 1024;
 pub const DEADLINE_MS: u64 = (24 * 3600 + 600) * 1000;
 /// Partitions of a cluster: a power of two from 1 to this.
 pub const PARTITIONS: u16 = 4096;
+/// Partition ids are below this, so a partition holds at least 1/8192 of the tokens.
+pub(crate) const PARTITION_IDS: u16 = 16 * 1024;
 /// Maximum virtual nodes of a member of weight 1.
 pub const VNODES: u32 = 4096;
 /// Maximum replication factor.

@@ -1,6 +1,6 @@
 //! Layer 0: the types that all other layers share.
 //!
-//! - [`ids`] and [`token`]: identifiers and the token space.
+//! - [`ids`], [`token`] and [`layout`]: identifiers, the token space and its division into partitions.
 //! - [`command`] and [`consistency`]: writes and read consistency levels.
 //! - [`transaction`]: checks, and the steps of two-phase commit.
 //! - [`expiry`], [`watch`] and [`coordination`]: TTLs, leases, fences, watch filters, and their commands.
@@ -28,6 +28,7 @@ pub mod error;
 pub mod expiry;
 pub mod ids;
 mod injected_bugs;
+pub mod layout;
 pub mod level;
 pub mod limits;
 pub(crate) mod log_limit;
@@ -45,5 +46,6 @@ pub(crate) use copier::Copier;
 pub use error::{Error, Kind, Result};
 pub use ids::{ClusterId, Epoch, GroupId, NodeId, PartitionId, ReplicaId, Revision, SessionId};
 pub use injected_bugs::{Bug, planted};
+pub use layout::Layout;
 pub use limits::Limits;
 pub use token::Token;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::command::{Change, Written};
 use super::expiry::Expiries;
 use super::ids::{PartitionId, Revision};
-use super::token::Token;
+use super::layout::Layout;
 
 /// A condition of a commit. `B` is [`Bytes`], or `&[u8]` when borrowed from a log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -131,10 +131,10 @@ impl<B: AsRef<[u8]>> Part<B> {
     }
 
     /// The partition that coordinates the transaction: that of the first write, or else of the first check.
-    pub fn home(&self, partitions: u16) -> PartitionId {
+    pub fn home(&self, layout: &Layout) -> PartitionId {
         match self.accesses().next() {
             Some(Access::Read(key) | Access::Write(key) | Access::Range(key, _)) => {
-                Token::of(key).partition(partitions)
+                layout.leaf_of(key)
             }
             None => PartitionId(0),
         }
@@ -148,23 +148,18 @@ impl Part {
     }
 
     /// The part of each partition that is involved. A range involves all of them.
-    pub fn split(&self, partitions: u16) -> BTreeMap<PartitionId, Part> {
+    pub fn split(&self, layout: &Layout) -> BTreeMap<PartitionId, Part> {
         let mut parts = BTreeMap::<PartitionId, Part>::new();
         for (index, write) in self.writes.iter().enumerate() {
-            let part = parts.entry(Token::of(write.key()).partition(partitions)).or_default();
+            let part = parts.entry(layout.leaf_of(write.key())).or_default();
             part.expiries.set(part.writes.len(), self.expiries.of(index));
             part.writes.push(write.clone());
         }
         for numbered in &self.checks {
-            let involved = match &numbered.1 {
-                Check::Revision { key, .. } => {
-                    let PartitionId(number) = Token::of(key).partition(partitions);
-                    number..number + 1
-                }
-                Check::Range { .. } => 0..partitions,
-            };
-            for number in involved {
-                parts.entry(PartitionId(number)).or_default().checks.push(numbered.clone());
+            let mut add = |leaf| parts.entry(leaf).or_default().checks.push(numbered.clone());
+            match &numbered.1 {
+                Check::Revision { key, .. } => add(layout.leaf_of(key)),
+                Check::Range { .. } => layout.leaves().for_each(add),
             }
         }
         parts
@@ -242,15 +237,16 @@ pub enum Step {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::Token;
 
     #[test]
     fn a_split_keeps_order_and_indexes_and_sends_ranges_everywhere() {
         let writes: Vec<Change> =
             (0..40).map(|n| Change::Delete { key: format!("k{}", n % 20).into() }).collect();
         let whole = Part::new([Check::absent("a"), Check::prefix("p")], writes.clone());
-        let parts = whole.split(8);
+        let parts = whole.split(&Layout::new(8));
         assert_eq!(parts.len(), 8);
-        assert_eq!(whole.home(8), Token::of(b"k0").partition(8));
+        assert_eq!(whole.home(&Layout::new(8)), Token::of(b"k0").partition(8));
         for (partition, part) in parts {
             let here = |key: &[u8]| Token::of(key).partition(8) == partition;
             assert!(part.writes.iter().eq(writes.iter().filter(|write| here(write.key()))));

@@ -21,25 +21,25 @@ use crate::watches::thin;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn patient() -> BackupOptions {
+pub fn patient() -> BackupOptions {
     let mut options = BackupOptions::default();
     options.timeout = Some(PATIENCE);
     options
 }
 
-fn online() -> RestoreOptions {
+pub fn online() -> RestoreOptions {
     let mut options = RestoreOptions::default();
     options.timeout = Some(PATIENCE);
     options
 }
 
-fn start(data_dir: Option<PathBuf>, partitions: Option<u16>) -> api::Result<Node> {
+pub fn start(data_dir: Option<PathBuf>, partitions: Option<u16>) -> api::Result<Node> {
     let founding = Founding { partitions, ..Founding::default() };
     Node::start(NodeConfig { data_dir, founding, ..NodeConfig::default() }).wait()
 }
 
 /// Every key with its value and revision.
-fn contents(client: &Client) -> BTreeMap<Bytes, (Bytes, u64)> {
+pub fn contents(client: &Client) -> BTreeMap<Bytes, (Bytes, u64)> {
     let (scan, mut all) = (client.scan(ScanOptions::default()).unwrap(), BTreeMap::new());
     loop {
         let page = scan.next().wait().unwrap();

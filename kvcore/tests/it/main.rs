@@ -25,6 +25,7 @@ mod replica_ids;
 mod replicas;
 mod secure;
 mod shared;
+mod splits;
 mod stock_clients;
 mod transaction_crashes;
 mod transactions;

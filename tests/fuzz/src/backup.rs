@@ -74,6 +74,7 @@ fn written(mut input: Input) -> Vec<u8> {
         created_ms: input.number(),
         settings: ClusterConfig::default(),
         revision: REVISION,
+        auto_split: false,
         salvaged: input.flag(),
         tls: false,
         access: Vec::new(),

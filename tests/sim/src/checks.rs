@@ -12,7 +12,7 @@ use kvcore::types::{GroupId, NodeId, PartitionId};
 
 use crate::clients::Seen;
 use crate::machine::HostId;
-use crate::nodes::{PARTITIONS, PLAIN_PARTITION, address, data_dir};
+use crate::nodes::{PLAIN_PARTITION, address, data_dir};
 
 /// Judges the keys of each round and partition as a whole.
 ///
@@ -31,10 +31,11 @@ pub fn linearizable(seen: &[Seen]) -> Result<(), String> {
 
 /// Judges the revisions that writes were given: each once, later ones larger, and in the end as many as there were
 /// writes. `last` is what each partition has come to. Where transactions write too, it has no upper bound.
+/// In a root that has `split`, revisions are still unique, but are ordered only for each key.
 ///
 /// # Errors
 /// What was applied twice, or not at all.
-pub fn once(seen: &[Seen], last: &[u64]) -> Result<(), String> {
+pub fn once(seen: &[Seen], last: &[u64], split: &dyn Fn(usize) -> bool) -> Result<(), String> {
     for (partition, last) in last.iter().enumerate() {
         let here: Vec<&Seen> = seen.iter().filter(|one| one.partition == partition).collect();
         let mut told = BTreeSet::new();
@@ -43,21 +44,17 @@ pub fn once(seen: &[Seen], last: &[u64]) -> Result<(), String> {
                 return Err(format!("partition {partition}: a revision was given twice: {one:?}"));
             }
         }
-        let mut begun: Vec<_> = here.iter().filter(|one| one.revision.is_some()).collect();
-        let mut done = begun.clone();
-        begun.sort_by_key(|one| one.operation.invoked);
-        done.sort_by_key(|one| one.operation.returned);
-        let (mut done, mut before) = (done.into_iter().peekable(), 0);
-        for one in begun {
-            while let Some(earlier) =
-                done.next_if(|earlier| earlier.operation.returned < Some(one.operation.invoked))
-            {
-                before = before.max(earlier.revision.unwrap_or_default());
+        if split(partition) {
+            let mut by_key = BTreeMap::<_, Vec<&Seen>>::new();
+            for one in here {
+                if let Call::Put(key, _) | Call::Swap { key, .. } = one.operation.call {
+                    by_key.entry((one.round, key)).or_default().push(one);
+                }
             }
-            if one.revision < Some(before) {
-                return Err(format!("partition {partition}: {before} came before {one:?}"));
-            }
+            by_key.values().try_for_each(|writes| ordered(partition, writes))?;
+            continue;
         }
+        ordered(partition, &here)?;
         let applied = |one: &&&Seen| match one.operation.call {
             Call::Delete(_, found) => found == Some(true),
             _ => one.revision.is_some(),
@@ -69,6 +66,26 @@ pub fn once(seen: &[Seen], last: &[u64]) -> Result<(), String> {
             return Err(format!(
                 "partition {partition} counts {last} changes: {sure} were acknowledged, {open} left open"
             ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a write has a higher revision than all that were done before it began.
+fn ordered(partition: usize, here: &[&Seen]) -> Result<(), String> {
+    let mut begun: Vec<_> = here.iter().filter(|one| one.revision.is_some()).collect();
+    let mut done = begun.clone();
+    begun.sort_by_key(|one| one.operation.invoked);
+    done.sort_by_key(|one| one.operation.returned);
+    let (mut done, mut before) = (done.into_iter().peekable(), 0);
+    for one in begun {
+        while let Some(earlier) =
+            done.next_if(|earlier| earlier.operation.returned < Some(one.operation.invoked))
+        {
+            before = before.max(earlier.revision.unwrap_or_default());
+        }
+        if one.revision < Some(before) {
+            return Err(format!("partition {partition}: {before} came before {one:?}"));
         }
     }
     Ok(())
@@ -102,7 +119,7 @@ pub fn identities(hosts: &[HostId]) -> Result<usize, String> {
     for (host, view) in hosts.iter().zip(&views) {
         let member = map.members.values().find(|member| member.address == address(*host));
         let Some(member) = member else { return Err(format!("{host} is no member")) };
-        for partition in (0..PARTITIONS).map(PartitionId) {
+        for partition in map.table.layout.leaves() {
             let key = keys::replica(GroupId::Partition(partition));
             let stored = view.get(Family::Meta, &key).map_err(|error| error.to_string())?;
             right += usize::from(identity(map, partition, member.node, stored.as_deref())?);
@@ -159,8 +176,8 @@ pub fn identical(hosts: &[HostId]) -> Result<usize, String> {
     let mut all = Vec::new();
     for host in hosts {
         let view = view(*host)?;
-        for partition in (0..PARTITIONS).map(PartitionId) {
-            let group = GroupId::Partition(partition);
+        for (group, _) in keys::replicas(view.as_ref()).map_err(|error| error.to_string())? {
+            let GroupId::Partition(partition) = group else { continue };
             let Ok(Some(applied)) = view.get(Family::Meta, &keys::applied(group)) else { continue };
             let scan = |family, range| {
                 let found = view.scan(family, range, false, usize::MAX, usize::MAX);
@@ -202,6 +219,7 @@ mod tests {
     use kvcore::types::ReplicaId;
 
     use super::*;
+    use crate::nodes::PARTITIONS;
 
     /// A put that took the second after that one.
     fn put(second: u64, revision: Option<u64>) -> Seen {
@@ -215,9 +233,14 @@ mod tests {
     fn a_write_that_was_applied_twice_or_never_is_found() {
         let seen = [put(1, Some(1)), put(3, None), put(5, Some(3))];
         let with_transactions = seen.map(|one| Seen { partition: 0, ..one });
-        assert_eq!(once(&with_transactions, &[9]), Ok(()));
-        assert!(once(&with_transactions, &[1]).is_err());
-        let once = |seen: &[Seen], last: &[u64; 1]| once(seen, &[last[0]; PARTITIONS as usize]);
+        assert_eq!(once(&with_transactions, &[9], &|_| false), Ok(()));
+        assert!(once(&with_transactions, &[1], &|_| false).is_err());
+        let after_split = |seen: &[Seen]| once(seen, &[0; PARTITIONS as usize], &|_| true);
+        assert_eq!(after_split(&seen), Ok(()));
+        assert!(after_split(&[put(1, Some(4)), put(3, Some(2))]).is_err());
+        let once = |seen: &[Seen], last: &[u64; 1]| {
+            once(seen, &[last[0]; PARTITIONS as usize], &|_| false)
+        };
         assert_eq!(once(&seen, &[3]), Ok(()));
         assert_eq!(once(&seen, &[2]), Ok(()), "nobody knows of the second one");
         assert!(once(&seen, &[1]).unwrap_err().contains("counts 1 changes: 2 were"));

@@ -16,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::machine;
 use crate::nodes::{PARTITIONS, partition};
+use crate::scaling::Scaling;
 
 /// How long one call may take: a write that takes longer may be done at any time.
 pub const CALL: Duration = Duration::from_secs(2);
@@ -63,7 +64,7 @@ pub struct Callers {
 
 impl Callers {
     /// So many, each with a client of its own that was introduced by any of these.
-    pub fn start(count: u64, endpoints: &[String], seed: u64) -> Callers {
+    pub fn start(count: u64, endpoints: &[String], seed: u64, scaling: Scaling) -> Callers {
         let (over, next) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(1)));
         let threads = (0..count).map(|number| {
             let mut endpoints = endpoints.to_vec();
@@ -79,6 +80,7 @@ impl Callers {
                     next,
                     random,
                     large,
+                    scaling,
                     seen: BTreeMap::new(),
                     round: u64::MAX,
                     keys: Vec::new(),
@@ -133,6 +135,7 @@ struct Caller {
     random: SmallRng,
     /// Bytes of a large value.
     large: usize,
+    scaling: Scaling,
     /// What was last seen of each key.
     seen: BTreeMap<Bytes, (Number, Revision)>,
     round: u64,
@@ -170,7 +173,16 @@ impl Caller {
                     self.note_page(partition, invoked, &found);
                 }
             }
-            10..20 => self.get_together(options),
+            10..15 => self.get_together(options),
+            15..20 => {
+                let found = self.client.get_many(self.keys[partition].clone(), options).wait();
+                let page = found.and_then(|found| {
+                    let numbers =
+                        found.into_iter().map(|it| Ok(it?.map_or(0, |it| number(&it.value))));
+                    Ok((Call::Page(numbers.collect::<Result<Vec<_>>>()?.try_into().unwrap()), None))
+                });
+                self.note(partition, invoked, page, None);
+            }
             20..40 => {
                 let found = self.client.get(name.clone(), options).wait().map(|entry| {
                     let seen = entry.map_or((0, 0), |entry| (number(&entry.value), entry.revision));
@@ -238,7 +250,7 @@ impl Caller {
     }
 
     /// Writes down what a scan found in a partition. Large values come on several pages, each of another moment perhaps,
-    /// so each key is a read of its own then.
+    /// and so do the keys of a partition that has split. Each key is a read of its own then.
     fn note_page(
         &mut self,
         partition: usize,
@@ -251,7 +263,7 @@ impl Caller {
         };
         let number = |key| found.get(key).copied().unwrap_or_default();
         let page: Vec<Number> = self.keys[partition].iter().map(number).collect();
-        if self.large == 0 {
+        if self.large == 0 && !self.scaling.may_split(partition) {
             let page = Call::Page(page.try_into().unwrap());
             return self.note(partition, invoked, Ok((page, None)), None);
         }

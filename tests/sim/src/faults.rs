@@ -5,13 +5,14 @@ use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{CallOptions, Client, Error, Kind as Code, PartitionId};
+use kvcore::api::{CallOptions, Client, Error, Kind as Code, PartitionId, Rescale};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::machine::{self, Faults, HostId, Link};
-use crate::nodes::{PARTITIONS, Seat};
+use crate::nodes::Seat;
+use crate::scaling::Scaling;
 use crate::scenario::whole;
 use crate::transactions::{BURST, until_burst};
 
@@ -55,9 +56,29 @@ enum Kind {
     Join,
     Leave,
     Transfer,
+    Split,
+    ReplicationFactor,
 }
 
-const CHANGES: [Kind; 3] = [Kind::Join, Kind::Leave, Kind::Transfer];
+const CHANGES: [Kind; 7] = [
+    Kind::Join,
+    Kind::Leave,
+    Kind::Transfer,
+    Kind::ReplicationFactor,
+    Kind::Split,
+    Kind::Split,
+    Kind::Split,
+];
+/// What may hit a node of a split at a chosen stage.
+const DURING_SPLITS: [Kind; 6] =
+    [Kind::Kill, Kind::PowerCut, Kind::TornWrites, Kind::Blackout, Kind::Pause, Kind::Isolated];
+const STAGES: [&str; 2] = ["copying", "finishing"];
+/// How long a split may take to reach a stage, and about how long it stays there.
+const STAGE_TIMEOUT: Duration = Duration::from_secs(2);
+const STAGE: Duration = Duration::from_millis(130);
+/// With fewer than three replicas, these could make a partition unavailable for good.
+const DESTRUCTIVE: [Kind; 4] =
+    [Kind::FailingReads, Kind::FlippedBit, Kind::LostDisk, Kind::OldCopy];
 
 const KINDS: [Kind; 19] = [
     Kind::Kill,
@@ -83,7 +104,11 @@ const KINDS: [Kind; 19] = [
 
 /// The names of all kinds, as they are counted.
 pub fn names() -> impl Iterator<Item = String> {
-    KINDS.iter().chain(&CHANGES).map(|kind| format!("{kind:?}"))
+    KINDS.iter().chain(&CHANGES).map(|kind| format!("{kind:?}")).chain(STAGES.map(at_stage))
+}
+
+fn at_stage(stage: &str) -> String {
+    format!("(while {stage})")
 }
 
 /// How it is made good again.
@@ -100,6 +125,7 @@ enum Cure {
 pub struct Trouble {
     random: SmallRng,
     client: Client,
+    scaling: Scaling,
     /// What may go wrong in this story.
     kinds: Vec<Kind>,
     /// How much time there is between two troubles.
@@ -114,19 +140,31 @@ pub struct Trouble {
 
 impl Trouble {
     /// Each story has some kinds of trouble, so that none hides behind the others.
-    pub fn new(seed: u64, client: Client) -> Trouble {
+    pub fn new(seed: u64, client: Client, scaling: Scaling) -> Trouble {
         let mut random = SmallRng::seed_from_u64(seed);
         let share = random.random_range(0.2..1.0);
-        let kinds = KINDS.into_iter().filter(|_| random.random_bool(share)).collect();
+        let allowed = |kind: &Kind| !(scaling.few_replicas && DESTRUCTIVE.contains(kind));
+        let kinds =
+            KINDS.into_iter().filter(|_| random.random_bool(share)).filter(allowed).collect();
         let calm = PAUSE..random.random_range(CALM);
         let (cures, counts) = (Vec::new(), BTreeMap::new());
-        Trouble { random, client, kinds, calm, cures, unlucky: None, counts, complaint: None }
+        Trouble {
+            random,
+            client,
+            scaling,
+            kinds,
+            calm,
+            cures,
+            unlucky: None,
+            counts,
+            complaint: None,
+        }
     }
 
     /// Makes trouble for that long.
     pub fn make(&mut self, seats: &mut [Seat], span: Duration) {
         let end = machine::elapsed() + span;
-        let mut calm = self.calm.clone();
+        let (mut calm, mut first) = (self.calm.clone(), Some(Kind::Split));
         while machine::elapsed() < end {
             thread::sleep(self.draw(&calm));
             // Commits are short, so a fault at a random time would rarely interrupt one. A fault that is meant to
@@ -139,19 +177,56 @@ impl Trouble {
             self.start_ended(seats);
             let change = self.kinds.is_empty() || self.random.random_bool(0.3);
             let kinds = if change { &CHANGES[..] } else { &self.kinds };
-            let kind = kinds[self.random.random_range(0..kinds.len())];
+            let kind = first.take().unwrap_or(kinds[self.random.random_range(0..kinds.len())]);
             let taken: Vec<usize> = (0..seats.len()).filter(|seat| seats[*seat].taken).collect();
             let number = taken[self.random.random_range(0..taken.len())];
-            if let Some(cure) = self.begin(kind, number, seats) {
-                tracing::info!(?kind, number, ?cure, "trouble");
-                *self.counts.entry(format!("{kind:?}")).or_default() += 1;
-                let at = machine::elapsed() + self.draw(&LASTS);
-                self.cures.extend(cure.map(|cure| (at, cure)));
-                if change {
-                    calm = Duration::ZERO..MIDDLE;
-                }
+            if self.inject(kind, number, seats) && change {
+                calm = Duration::ZERO..MIDDLE;
             }
         }
+    }
+
+    /// Begins a fault if that is possible now, counts it and plans its end.
+    fn inject(&mut self, kind: Kind, number: usize, seats: &mut [Seat]) -> bool {
+        let Some(cure) = self.begin(kind, number, seats) else { return false };
+        tracing::info!(?kind, number, ?cure, "trouble");
+        *self.counts.entry(format!("{kind:?}")).or_default() += 1;
+        let at = machine::elapsed() + self.draw(&LASTS);
+        self.cures.extend(cure.map(|cure| (at, cure)));
+        true
+    }
+
+    /// Asks for a split, and mostly has one of its nodes fail at a random point of a random stage.
+    fn split(&mut self, seats: &mut [Seat]) -> Option<()> {
+        let partitions = self.client.scaling(CallOptions::default()).wait().ok()?.partitions;
+        let allowed = partitions.into_iter().filter(|it| self.scaling.may_split(it.root.into()));
+        let chosen = allowed.choose(&mut self.random)?;
+        self.client.split(PartitionId(chosen.partition), CallOptions::default()).wait().ok()?;
+        let Some(stage) = STAGES.get(self.random.random_range(0..=STAGES.len())) else {
+            return Some(());
+        };
+        let reached = || {
+            let status = self.client.scaling(CallOptions::default()).wait();
+            status.is_ok_and(|status| status.splits.iter().any(|split| split.stage == *stage))
+        };
+        let deadline = machine::elapsed() + STAGE_TIMEOUT;
+        while !reached() {
+            if machine::elapsed() >= deadline {
+                return Some(());
+            }
+            thread::sleep(STAGE / 20);
+        }
+        thread::sleep(self.draw(&(Duration::ZERO..STAGE)));
+        let holds = |seat: &usize| {
+            seats[*seat].node().is_some_and(|it| chosen.nodes.contains(&it.id().to_string()))
+        };
+        let kind = DURING_SPLITS.into_iter().choose(&mut self.random)?;
+        if let Some(number) = (0..seats.len()).filter(holds).choose(&mut self.random)
+            && self.inject(kind, number, seats)
+        {
+            *self.counts.entry(at_stage(stage)).or_default() += 1;
+        }
+        Some(())
     }
 
     /// Nothing is wrong any more.
@@ -314,9 +389,16 @@ impl Trouble {
             }
             Kind::Transfer => {
                 let node = seats[number].node()?;
-                let partition = PartitionId(self.random.random_range(0..PARTITIONS));
+                let partitions = self.client.scaling(CallOptions::default()).wait().ok()?.partitions;
+                let partition = PartitionId(partitions.iter().choose(&mut self.random)?.partition);
                 let asked = self.client.transfer(partition, node.id(), CallOptions::default());
                 asked.wait().ok().map(|()| None)
+            }
+            Kind::Split => self.split(seats).map(|()| None),
+            Kind::ReplicationFactor => {
+                let (mut change, least) = (Rescale::default(), if self.scaling.few_replicas { 1 } else { 3 });
+                change.replication_factor = Some(self.random.random_range(least..=least + 2));
+                self.client.rescale(change, CallOptions::default()).wait().ok().map(|_| None)
             }
         }
     }

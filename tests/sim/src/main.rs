@@ -16,6 +16,7 @@ mod machine;
 mod nodes;
 mod partial;
 mod runs;
+mod scaling;
 mod scenario;
 mod transactions;
 
@@ -45,6 +46,9 @@ pub struct Options {
     /// Each start of a node draws its own election timeout.
     #[arg(long)]
     mixed_timeouts: bool,
+    /// The hosts that may run nodes. Above 7, all but two start before the faults, and partitions split by themselves.
+    #[arg(long, default_value_t = scenario::HOSTS, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(7..=scenario::MOST_HOSTS as u64))]
+    hosts: usize,
     /// The bug that is planted, and is to be found: one of `kvcore::types::Bug`.
     #[arg(long)]
     plant: Option<String>,

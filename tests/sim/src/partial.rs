@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{CallOptions, Kind};
+use kvcore::api::{Bytes, CallOptions, Kind, PartitionId};
+use kvcore::types::Layout;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::clients::keys;
 use crate::machine::{self, Link};
 use crate::nodes::Seat;
 
@@ -20,10 +20,15 @@ pub const LIMIT: Duration = Duration::from_secs(5);
 pub fn check(seed: u64, seats: &[Seat], limit: Duration) -> Result<(), String> {
     let mut random = SmallRng::seed_from_u64(!seed);
     let nodes: Vec<_> = seats.iter().filter_map(|seat| Some((seat.host(), seat.node()?))).collect();
-    let holders = cluster::Direct::to(&nodes[0].1.address())
-        .routes()
-        .map_err(|error| error.to_string())?
-        .holders;
+    let client = nodes[0].1.client().map_err(|error| error.to_string())?;
+    let status =
+        client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
+    let mut layout = Layout::new(status.roots);
+    status.partitions.iter().for_each(|it| layout.add(PartitionId(it.partition)));
+    let key_of = |partition| {
+        let mut keys = (0..).map(|nth| Bytes::from(format!("partial {nth}")));
+        keys.find(|key| layout.holds(PartitionId(partition), key)).unwrap()
+    };
     let share = random.random_range(0.2..0.7);
     let mut cut = BTreeSet::new();
     for (nth, (one, _)) in nodes.iter().enumerate() {
@@ -37,9 +42,10 @@ pub fn check(seed: u64, seats: &[Seat], limit: Duration) -> Result<(), String> {
     thread::sleep(limit - timeout);
     let mut calls = Vec::new();
     for (host, node) in &nodes {
-        for (partition, holders) in holders.iter().enumerate() {
+        for holders in &status.partitions {
+            let partition = holders.partition;
             let linked = nodes.iter().filter(|(other, node)| {
-                holders.nodes.contains(&node.id().0) && !cut.contains(&(*host, *other))
+                holders.nodes.contains(&node.id().to_string()) && !cut.contains(&(*host, *other))
             });
             if linked.count() * 2 > holders.nodes.len() {
                 let client = node.client().map_err(|error| error.to_string())?;
@@ -49,12 +55,7 @@ pub fn check(seed: u64, seats: &[Seat], limit: Duration) -> Result<(), String> {
                     if_revision: Some(u64::MAX),
                     ..CallOptions::default()
                 };
-                calls.push((
-                    host,
-                    partition,
-                    client.delete(keys(0)[partition][0].clone(), options),
-                    client,
-                ));
+                calls.push((host, partition, client.delete(key_of(partition), options), client));
             }
         }
     }

@@ -66,6 +66,7 @@ pub fn run(options: &Options) -> ExitCode {
 fn tell(seed: u64, options: &Options, plant: Option<&str>) -> Result<Told, String> {
     let mut command = Command::new("timeout");
     command.arg(LONGEST).arg(std::env::current_exe().unwrap()).arg("--seed").arg(seed.to_string());
+    command.arg("--hosts").arg(options.hosts.to_string());
     if options.quiet {
         command.arg("--quiet");
     }
@@ -132,7 +133,10 @@ impl Sum {
             let mixed = if options.mixed_timeouts { " MIXED=1" } else { "" };
             match &options.plant {
                 None => {
-                    println!("seed {seed}: {violation}\n  again: make sim SEED={seed}{mixed}\n")
+                    println!(
+                        "seed {seed}: {violation}\n  again: make sim SEED={seed} HOSTS={}{mixed}\n",
+                        options.hosts
+                    )
                 }
                 Some(bug) => {
                     let why: Vec<&str> = violation.lines().take(2).collect();

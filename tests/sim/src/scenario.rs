@@ -15,6 +15,7 @@ use crate::coordination::Coordination;
 use crate::faults::Trouble;
 use crate::machine::{self, HostId};
 use crate::nodes::{PARTITIONS, Seat, address};
+use crate::scaling::{Batches, Scaling};
 use crate::transactions::{self, Transactions};
 use crate::{checks, partial};
 
@@ -24,8 +25,9 @@ const TROUBLE: Duration = Duration::from_secs(30);
 const RECOVERY: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(100);
 const CALLERS: u64 = 6;
-/// Hosts that there may be nodes on.
+/// Hosts that there may be nodes on: by default, and at most.
 pub const HOSTS: usize = 7;
+pub const MOST_HOSTS: usize = 30;
 
 /// What one seed came to.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -63,8 +65,9 @@ pub fn tell(seed: u64, options: &Options) -> Told {
 }
 
 fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
-    let mut seats: Vec<Seat> =
-        (1..=HOSTS).map(|host| Seat::new(host, options.mixed_timeouts.then_some(seed))).collect();
+    let mut seats: Vec<Seat> = (1..=options.hosts)
+        .map(|host| Seat::new(host, options.mixed_timeouts.then_some(seed)))
+        .collect();
     let hosts: Vec<HostId> = seats.iter().map(Seat::host).collect();
     for seat in &mut seats[..3] {
         seat.bootstrap_expect = Some(3);
@@ -75,13 +78,19 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let client = connect(&endpoints.join(","));
     wait(RECOVERY, || whole(&seats, &client))?;
 
+    let scaling = Scaling::of(seed, options.hosts);
+    wait(RECOVERY, || scaling.configure(&client))?;
+    let batches = Batches::start(&endpoints, seed);
     let mut coordination = Coordination::start(&endpoints, &seats, seed);
-    let callers = Callers::start(CALLERS, &endpoints, seed);
+    let callers = Callers::start(CALLERS, &endpoints, seed, scaling);
     let mut transactions = Transactions::new(&endpoints, seed);
     transactions.start();
     let mut backups =
         Backups::start(&seats, client.clone(), transactions.bank(), seed, !options.quiet);
-    let mut trouble = Trouble::new(seed, client.clone());
+    if options.hosts > HOSTS {
+        seats[3..options.hosts - 2].iter_mut().for_each(|seat| seat.start(&hosts[..3]));
+    }
+    let mut trouble = Trouble::new(seed, client.clone(), scaling);
     match options.quiet {
         true => thread::sleep(TROUBLE),
         false => {
@@ -118,12 +127,13 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     transactions.stop();
     coordination.stop();
     callers.stop();
+    batches.stop();
     let recovered = recovered.and_then(|()| transactions.check_locks(&seats, &client));
     transactions.join();
     told.transactions = transactions.counts();
     told.backups = backups.counts();
     let mut seen = callers.end();
-    told.operations = seen.len();
+    told.operations = seen.len() + batches.end()? as usize;
     trouble.complaint.map_or(Ok(()), Err)?;
     // What was seen says more than that something is still amiss.
     checks::linearizable(&seen)?;
@@ -136,7 +146,12 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     transactions.check(&client)?;
     let last = look_again(&client, &mut seen)?;
     checks::linearizable(&seen)?;
-    checks::once(&seen, &last)?;
+    let layout =
+        client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
+    let split = |root: usize| layout.partitions.iter().all(|it| usize::from(it.partition) != root);
+    checks::once(&seen, &last, &split)?;
+    *told.faults.entry("(completed splits)".into()).or_default() +=
+        (layout.partitions.len() - usize::from(PARTITIONS)) as u64;
     // Only in some seeds, because waiting for views to expire prolongs the run.
     if seed % 8 == 1 {
         backups::check_views_released(&seats)?;
@@ -179,6 +194,12 @@ pub fn whole(seats: &[Seat], client: &Client) -> Result<(), String> {
         if busy + status.joint + status.learners + status.damaged > 0 || status.full {
             return Err(format!("{status:?}"));
         }
+    }
+    let scaling =
+        client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
+    let copies = usize::from(scaling.settings.replication_factor);
+    if !scaling.splits.is_empty() || scaling.partitions.iter().any(|it| it.nodes.len() > copies) {
+        return Err(format!("{scaling:?}"));
     }
     checks::even(&client.ring().wait().map_err(|error| error.to_string())?)?;
     let members = client.members().wait().map_err(|error| error.to_string())?;

@@ -8,5 +8,6 @@ pub mod fence;
 pub mod leading;
 pub mod node_name;
 pub mod path;
+pub mod rescale;
 pub mod seconds;
 pub mod ttl;

@@ -6,9 +6,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::thread;
 
-use kvcore::api::{
-    Bytes, CallOptions, Change, Changed, Client, Error, Expiry, Op, Result, Revision,
-};
+use kvcore::api::{Bytes, CallOptions, Change, Changed, Client, Error, Expiry, Op, Result};
 
 use super::checkpoint::Place;
 use crate::args::endpoints::{Hearing, PERIOD};
@@ -91,7 +89,7 @@ impl Batches {
 /// The requests in flight for one batch.
 struct Requests {
     permanent: Vec<Record>,
-    put: Op<Vec<Result<Revision>>>,
+    put: Op<Vec<Result<Changed>>>,
     expiring: Vec<Record>,
     commit: Op<Vec<Changed>>,
 }
@@ -99,10 +97,12 @@ struct Requests {
 impl Requests {
     fn send(client: &Client, records: Vec<Record>) -> Requests {
         let (permanent, expiring) = split(records);
-        let pairs = permanent.iter().map(|record| (record.key.clone(), record.value.clone()));
+        let pairs = permanent
+            .iter()
+            .map(|record| Change::Put { key: record.key.clone(), value: record.value.clone() });
         let put = match permanent.is_empty() {
             true => Op::ready(Ok(Vec::new())),
-            false => client.put_many(pairs.collect(), CallOptions::default()),
+            false => client.batch_by_partition(pairs.collect(), CallOptions::default()),
         };
         let writes = expiring.iter().cloned().map(|Record { key, value, ttl }| {
             (Change::Put { key, value }, ttl.map_or(Expiry::Never, Expiry::After))
@@ -139,7 +139,7 @@ fn split(mut records: Vec<Record>) -> (Vec<Record>, Vec<Record>) {
 /// The puts that failed, and why: the worst reason, one that will not pass if there is any.
 fn outcome(
     puts: Vec<Record>,
-    answer: Result<Vec<Result<Revision>>>,
+    answer: Result<Vec<Result<Changed>>>,
 ) -> (Vec<Record>, Option<Error>) {
     let answers = match answer {
         Ok(answers) => answers,
@@ -163,6 +163,8 @@ mod tests {
     use kvcore::api::Kind;
 
     use super::*;
+
+    const PUT: Changed = Changed::Put { revision: 1 };
 
     fn failure<T>(kind: Kind) -> Result<T> {
         Err(Error::new(kind, "no"))
@@ -188,8 +190,8 @@ mod tests {
             let (failed, error) = Requests { permanent, put, expiring, commit }.wait();
             (failed.len(), error.map(|error| error.kind()))
         };
-        assert_eq!(wait(Ok(1), Ok(Vec::new())), (0, None));
-        assert_eq!(wait(Ok(1), failure(Kind::Timeout)), (1, Some(Kind::Timeout)));
+        assert_eq!(wait(Ok(PUT), Ok(Vec::new())), (0, None));
+        assert_eq!(wait(Ok(PUT), failure(Kind::Timeout)), (1, Some(Kind::Timeout)));
         assert_eq!(
             wait(failure(Kind::Timeout), failure(Kind::Unsupported)),
             (2, Some(Kind::Unsupported))
@@ -206,10 +208,10 @@ mod tests {
         let keys =
             |puts: Vec<Record>| -> Vec<Bytes> { puts.into_iter().map(|put| put.key).collect() };
 
-        let (failed, error) = outcome(puts(), Ok(vec![Ok(1), Ok(1), Ok(2), Ok(1)]));
+        let (failed, error) = outcome(puts(), Ok(vec![Ok(PUT), Ok(PUT), Ok(PUT), Ok(PUT)]));
         assert!(failed.is_empty() && error.is_none());
 
-        let answers = vec![Ok(1), failure(Kind::Timeout), Ok(2), failure(Kind::Unavailable)];
+        let answers = vec![Ok(PUT), failure(Kind::Timeout), Ok(PUT), failure(Kind::Unavailable)];
         let (failed, error) = outcome(puts(), Ok(answers));
         assert_eq!(keys(failed), ["b", "d"]);
         assert!(error.unwrap().kind().retryable());
@@ -218,7 +220,7 @@ mod tests {
             failure(Kind::Timeout),
             failure(Kind::SessionExpired),
             failure(Kind::Timeout),
-            Ok(1),
+            Ok(PUT),
         ];
         let (failed, error) = outcome(puts(), Ok(answers));
         assert_eq!((keys(failed).len(), error.unwrap().kind()), (3, Kind::SessionExpired));

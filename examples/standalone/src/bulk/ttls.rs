@@ -45,7 +45,8 @@ impl Reads for Reader {
 
     fn pairs(&self, keys: &[Bytes]) -> Result<Vec<Option<Pair>>> {
         retry(|| {
-            let entries = self.client.get_many(keys.to_vec(), self.options.clone()).wait()?;
+            let entries =
+                self.client.get_many_by_partition(keys.to_vec(), self.options.clone()).wait()?;
             let pairs = keys.iter().cloned().zip(entries).map(|(key, entry)| {
                 Ok(entry?.map(|entry| Pair { key, value: entry.value, revision: entry.revision }))
             });

@@ -21,6 +21,7 @@ pub mod salvage;
 pub mod scan;
 pub mod security;
 pub mod serve;
+pub mod split;
 pub mod status;
 pub mod transfer;
 pub mod ttl;

@@ -10,7 +10,8 @@ use kvcore::api::{self, Newcomer, Result};
 
 use crate::args::endpoints::Target;
 use crate::args::node_name::NodeName;
-use crate::output::{report, table};
+use crate::args::rescale::RescaleFlags;
+use crate::output::{report, scaling, table};
 
 #[derive(Args)]
 pub struct Plan {
@@ -26,6 +27,8 @@ pub struct Plan {
     /// Simulate removing a node, by its id or address; may be repeated
     #[arg(long, value_name = "NODE")]
     without_node: Vec<NodeName>,
+    #[command(flatten)]
+    rescale: RescaleFlags,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -39,8 +42,11 @@ impl Plan {
         let with = self.with_node.into_iter().map(|with| with.0).collect();
         let without = self.without_node.iter().map(|node| node.of(&client));
         let without = without.collect::<Result<_>>()?;
-        let plan = client.plan(with, without, options).wait()?;
-        let text = if self.json { report::json(&plan)? } else { draw(&plan, table::columns()) };
+        let plan = client.plan_scaling(with, without, self.rescale.change(), options).wait()?;
+        let text = match self.json {
+            true => report::json(&plan)?,
+            false => scaling::planned(&plan.splits) + &draw(&plan.plan, table::columns()),
+        };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
     }

@@ -1,12 +1,14 @@
-//! `distkv ring`: shows the distribution of replicas and leaders across nodes.
+//! `distkv ring`: shows the distribution of replicas, leaders and load across nodes.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::Args;
-use kvcore::api::{NodeLoad, Result, RingStatus};
+use kvcore::api::{NodeLoad, Result, RingStatus, ScalingStatus};
+use serde::Serialize;
 
 use crate::args::endpoints::Target;
-use crate::output::{moves, report, table};
+use crate::output::{moves, report, scaling, table};
 
 /// With fewer columns than that beside a node's row, its bar gets a line of its own.
 const BESIDE: usize = 12;
@@ -20,31 +22,46 @@ pub struct Ring {
     target: Target,
 }
 
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    ring: RingStatus,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scaling: Option<ScalingStatus>,
+}
+
 impl Ring {
     pub fn run(self) -> Result<ExitCode> {
-        let (client, _) = self.target.connect()?;
+        let (client, options) = self.target.connect()?;
         let ring = client.ring().wait()?;
-        let text = if self.json { report::json(&ring)? } else { draw(&ring, table::columns()) };
+        let text = match (self.json, scaling::fetch(&client, options)?) {
+            (true, scaling) => report::json(&Report { ring, scaling })?,
+            (false, None) => draw(&ring, &BTreeMap::new(), table::columns()),
+            (false, Some(status)) => {
+                let nodes = draw(&ring, &scaling::rates(&status), table::columns());
+                nodes + &scaling::hot(&status) + &scaling::splits(&status.splits)
+            }
+        };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
 /// The nodes, each with a bar of its replicas on which `│` marks its target; the average; the moves.
-fn draw(ring: &RingStatus, columns: usize) -> String {
+fn draw(ring: &RingStatus, rates: &BTreeMap<&str, u64>, columns: usize) -> String {
     let RingStatus { epoch, partitions, replication_factor, .. } = ring;
     let mut text =
         format!("epoch {epoch}, {partitions} partitions, replication factor {replication_factor}");
     text.push_str(if ring.tuning.paused { ", paused\n\n" } else { "\n\n" });
-    text.push_str(&nodes(&ring.nodes, columns));
+    text.push_str(&nodes(&ring.nodes, rates, columns));
     text.push('\n');
     text.push_str(&moves::headline(&ring.moves));
     text.push_str(&moves::table(&ring.moves, columns));
     text
 }
 
-fn nodes(nodes: &[NodeLoad], columns: usize) -> String {
-    let heading = ["NODE", "ADDRESS", "STATE", "ZONE", "WEIGHT", "LEADERS", "BYTES"];
+fn nodes(nodes: &[NodeLoad], rates: &BTreeMap<&str, u64>, columns: usize) -> String {
+    let heading = ["NODE", "ADDRESS", "STATE", "ZONE", "WEIGHT", "LEADERS", "REQ/S", "BYTES"];
     let rows = nodes.iter().map(|node| {
         [
             node.id.clone(),
@@ -53,10 +70,12 @@ fn nodes(nodes: &[NodeLoad], columns: usize) -> String {
             node.zone.clone().unwrap_or_else(|| "-".into()),
             node.weight.to_string(),
             node.leaders.to_string(),
+            rates.get(node.id.as_str()).copied().unwrap_or(0).to_string(),
             table::bytes(node.bytes),
         ]
     });
-    let rows: Vec<_> = table::lines(heading, rows.chain(average(nodes))).collect();
+    let rows: Vec<_> =
+        table::lines(heading, rows.chain(average(nodes, rates.values().sum()))).collect();
     let held = held(nodes);
     let (taken, counted) = (widest(rows.iter()) + 2, widest(held.iter().skip(1)) + 1);
     let beside = columns >= taken + BESIDE + counted;
@@ -89,12 +108,13 @@ fn held(nodes: &[NodeLoad]) -> Vec<String> {
 }
 
 /// The row below the nodes' own, if there are nodes.
-fn average(nodes: &[NodeLoad]) -> Option<[String; 7]> {
+fn average(nodes: &[NodeLoad], rate: u64) -> Option<[String; 8]> {
     let leaders = mean(nodes, |node| node.leaders)?;
     let sum = nodes.iter().map(|node| node.bytes).fold(0, u64::saturating_add);
     let bytes = sum.checked_div(nodes.len() as u64)?;
     let [address, state, zone, weight] = [const { String::new() }; 4];
-    Some(["average".into(), address, state, zone, weight, leaders, table::bytes(bytes)])
+    let rate = rate.checked_div(nodes.len() as u64)?.to_string();
+    Some(["average".into(), address, state, zone, weight, leaders, rate, table::bytes(bytes)])
 }
 
 /// What nodes have on average, None without nodes.

@@ -40,17 +40,17 @@ fn ring() -> RingStatus {
 
 #[test]
 fn bars_stand_beside_the_rows_where_there_is_room() {
-    let drawn = draw(&ring(), 120);
+    let drawn = draw(&ring(), &[("00abcdef01234567", 900), ("10abcdef01234567", 300)].into(), 127);
     assert_eq!(
         drawn,
         "\
 epoch 12, 64 partitions, replication factor 3
 
-NODE              ADDRESS         STATE    ZONE    WEIGHT  LEADERS  BYTES     REPLICAS (OF TARGET)
-00abcdef01234567  127.0.0.1:7401  up       -       1       32       64.0 MiB  ███████████████████│█████▊    64 of 48
-10abcdef01234567  127.0.0.1:7401  leaving  -       1       16       48.0 MiB  │██████████████████▎          48 of 0
-20abcdef01234567  127.0.0.1:7401  up       rack-1  1.5     0        8.0 MiB   ███▏                        │ 8 of 72
-average                                                    16.0     40.0 MiB                                40.0 of 40.0
+NODE              ADDRESS         STATE    ZONE    WEIGHT  LEADERS  REQ/S  BYTES     REPLICAS (OF TARGET)
+00abcdef01234567  127.0.0.1:7401  up       -       1       32       900    64.0 MiB  ███████████████████│█████▊    64 of 48
+10abcdef01234567  127.0.0.1:7401  leaving  -       1       16       300    48.0 MiB  │██████████████████▎          48 of 0
+20abcdef01234567  127.0.0.1:7401  up       rack-1  1.5     0        0      8.0 MiB   ███▏                        │ 8 of 72
+average                                                    16.0     400    40.0 MiB                                40.0 of 40.0
 
 1 move under way, 1.0 MiB of 4.0 MiB sent
 PARTITION  FROM              TO                SENT
@@ -58,7 +58,7 @@ PARTITION  FROM              TO                SENT
 all                                            1.0 MiB of 4.0 MiB  ██████████░░░░░░░░░░░░░░░░░░░░░░░░░░░░░░
 "
     );
-    assert!(drawn.lines().all(|line| console::measure_text_width(line) <= 120));
+    assert!(drawn.lines().all(|line| console::measure_text_width(line) <= 127));
 }
 
 #[test]
@@ -67,17 +67,17 @@ fn bars_stand_below_the_rows_where_there_is_none() {
     ring.moves.clear();
     ring.tuning.paused = true;
     ring.nodes.truncate(1);
-    let drawn = draw(&ring, 80);
+    let drawn = draw(&ring, &BTreeMap::new(), 80);
     assert_eq!(
         drawn,
         "\
 epoch 12, 64 partitions, replication factor 3, paused
 
-NODE              ADDRESS         STATE  ZONE  WEIGHT  LEADERS  BYTES
+NODE              ADDRESS         STATE  ZONE  WEIGHT  LEADERS  REQ/S  BYTES
   REPLICAS (OF TARGET)
-00abcdef01234567  127.0.0.1:7401  up     -     1       32       64.0 MiB
+00abcdef01234567  127.0.0.1:7401  up     -     1       32       0      64.0 MiB
   █████████████████████████████│██████████ 64 of 48
-average                                                32.0     64.0 MiB
+average                                                32.0     0      64.0 MiB
                                            64.0 of 48.0
 
 no moves under way

@@ -1,21 +1,21 @@
-//! `distkv status`: shows node and cluster status, and the replica moves in progress.
+//! `distkv status`: shows node and cluster status, and the moves and splits in progress.
 
 use std::process::ExitCode;
 use std::thread;
 
 use clap::Args;
-use kvcore::api::{self, CallOptions, Client, Kind, Result, RingStatus};
+use kvcore::api::{self, CallOptions, Client, Kind, Result, RingStatus, SplitStatus};
 
 use crate::args::endpoints::{Hearing, PERIOD, Target};
 use crate::output::table::Screen;
-use crate::output::{moves, report, table};
+use crate::output::{moves, report, scaling, table};
 
 #[derive(Args)]
 pub struct Status {
     /// Print one JSON object
     #[arg(long, conflicts_with = "watch")]
     json: bool,
-    /// Show replica moves until none is in progress or pending
+    /// Show replica moves and splits until none is in progress or pending
     #[arg(long)]
     watch: bool,
     #[command(flatten)]
@@ -34,6 +34,7 @@ impl Status {
             report::json(&status)?
         } else {
             draw(&status, ring(&client)?.as_ref(), table::columns())
+                + &scaling::splits(&splits(&client)?)
         };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
@@ -49,22 +50,32 @@ fn ring(client: &Client) -> Result<Option<RingStatus>> {
     }
 }
 
-/// Shows how far the moves are, until there are none: on a terminal again and again in one place,
+fn splits(client: &Client) -> Result<Vec<SplitStatus>> {
+    Ok(scaling::fetch(client, CallOptions::default())?.map(|it| it.splits).unwrap_or_default())
+}
+
+/// Shows how far the moves and splits are, until there are none: on a terminal again and again in one place,
 /// elsewhere one line for each change.
 fn watch(client: &Client) -> Result<()> {
     let mut screen = Screen::stdout();
     let mut hearing = Hearing::begin();
     let mut said = String::new();
     loop {
-        if let Some((status, ring)) = hearing.of(look(client))? {
-            let line = moves::headline(&ring.moves);
+        if let Some((status, ring, splits)) = hearing.of(look(client))? {
+            let line = moves::headline(&ring.moves) + &scaling::headline(&splits);
             match &mut screen {
-                Some(screen) => screen.draw(&draw(&status, Some(&ring), table::columns()))?,
+                Some(screen) => screen.draw(
+                    &(draw(&status, Some(&ring), table::columns()) + &scaling::splits(&splits)),
+                )?,
                 None if line != said => report::print(line.as_bytes())?,
                 None => {}
             }
             said = line;
-            if ring.moves.is_empty() && hearing.of(none_to_come(client, &ring))? == Some(true) {
+            let held = |split: &SplitStatus| ring.tuning.paused && split.stage == "waiting";
+            if ring.moves.is_empty()
+                && splits.iter().all(held)
+                && hearing.of(none_to_come(client, &ring))? == Some(true)
+            {
                 return Ok(());
             }
         }
@@ -72,8 +83,8 @@ fn watch(client: &Client) -> Result<()> {
     }
 }
 
-fn look(client: &Client) -> Result<(api::Status, RingStatus)> {
-    Ok((client.status().wait()?, client.ring().wait()?))
+fn look(client: &Client) -> Result<(api::Status, RingStatus, Vec<SplitStatus>)> {
+    Ok((client.status().wait()?, client.ring().wait()?, splits(client)?))
 }
 
 /// Whether the next look would find no move either. Between the end of some moves and the beginning of

@@ -12,7 +12,7 @@ use crate::output::report;
 
 #[derive(Args)]
 pub struct Transfer {
-    /// The partition, counted from 0
+    /// The partition, as `distkv partitions` lists it
     partition: u16,
     /// The new leader, by its id or address; it must hold a replica of the partition
     node: NodeName,

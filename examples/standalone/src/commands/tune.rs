@@ -1,4 +1,4 @@
-//! `distkv tune`, `pause` and `resume`: cluster-wide settings for rebalancing and dead node detection.
+//! `distkv tune`, `pause` and `resume`: cluster-wide settings for replication, splits, rebalancing and dead node detection.
 
 use std::process::ExitCode;
 use std::str::FromStr;
@@ -6,15 +6,18 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::Args;
-use kvcore::api::{Result, Retune, Tuning};
+use kvcore::api::{Rescale, Result, Retune, Scaling, Tuning};
 use serde::Serialize;
 
 use crate::args::endpoints::Target;
+use crate::args::rescale::RescaleFlags;
 use crate::args::seconds::Seconds;
-use crate::output::{report, table};
+use crate::output::{report, scaling, table};
 
 #[derive(Args)]
 pub struct Tune {
+    #[command(flatten)]
+    rescale: RescaleFlags,
     /// Maximum concurrent replica moves to one node, 1 to 64; initially 1
     #[arg(long, value_name = "N")]
     moves_per_node: Option<u32>,
@@ -53,11 +56,27 @@ impl Tune {
 
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
+        let change = self.rescale.change();
+        let scaling = match change == Rescale::default() {
+            true => scaling::fetch(&client, options.clone())?.map(|status| status.settings),
+            false => Some(client.rescale(change, options.clone()).wait()?),
+        };
         let tuning = client.tune(self.change(), options).wait()?;
-        let text = if self.json { report::json(&tuning)? } else { draw(&tuning) };
+        let text = match self.json {
+            true => report::json(&Settings { tuning, scaling })?,
+            false => draw(&tuning) + &scaling.as_ref().map(draw_scaling).unwrap_or_default(),
+        };
         report::print(text.as_bytes())?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+#[derive(Serialize)]
+struct Settings {
+    #[serde(flatten)]
+    tuning: Tuning,
+    #[serde(flatten)]
+    scaling: Option<Scaling>,
 }
 
 #[derive(Args)]
@@ -124,6 +143,15 @@ impl FromStr for Fraction {
         }
         Ok(Fraction { milli: (fraction * 1000.0).round() as u32 })
     }
+}
+
+fn draw_scaling(scaling: &Scaling) -> String {
+    let facts = [
+        ("replication factor", scaling.replication_factor.to_string()),
+        ("auto split", if scaling.auto_split { "on" } else { "off" }.into()),
+        ("split size", table::bytes(scaling.split_size)),
+    ];
+    facts.iter().map(|(name, fact)| format!("{name:<20}{fact}\n")).collect()
 }
 
 /// One setting a line.

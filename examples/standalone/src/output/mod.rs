@@ -4,4 +4,5 @@ pub mod backup;
 pub mod moves;
 pub mod progress_bar;
 pub mod report;
+pub mod scaling;
 pub mod table;

@@ -70,7 +70,7 @@ impl Client {
         }
         let _room = self.in_flight.take(part.weight())?;
         let deadline = Instant::now() + timeout.min(LONGEST);
-        let home = Some(part.home(self.partitions(timeout).await.map_err(nothing_applied)?));
+        let home = Some(part.home(&self.layout(timeout).await.map_err(nothing_applied)?));
         let (checks, read_only) = (part.checks.clone(), part.writes.is_empty());
         let commit = Mutation::Commit { part, votes: None, priority: Some(turn.priority) };
         let renew = |commit: &mut Mutation| {

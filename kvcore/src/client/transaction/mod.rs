@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use self::buffer::{Buffer, Range, Read};
 use self::commit::{Turn, naming, nothing_applied};
 use super::expiry::fenced;
+use super::multi_key::Grouping;
 use super::operations::Client;
 use super::retry::LONGEST;
 use super::scan::{Query, Scan, just_behind};
@@ -141,7 +142,9 @@ impl Transaction {
             [] => return Ok(Vec::new()),
             [key] => vec![client.get(key.clone(), linearizable, self.left()?).await],
             _ => {
-                let found = client.get_many(keys.to_vec(), linearizable, self.left()?).await;
+                let found = client
+                    .get_many_by(Grouping::Leaf, keys.to_vec(), linearizable, self.left()?)
+                    .await;
                 found.map_err(nothing_applied)?
             }
         };
@@ -338,7 +341,7 @@ impl Transaction {
         if self.reserved.is_empty() && part.accesses().next().is_none() {
             return Some(true);
         }
-        let mut parts = part.split(self.client.partitions(timeout).await.ok()?);
+        let mut parts = part.split(&self.client.layout(timeout).await.ok()?);
         for earlier in std::mem::replace(&mut self.reserved, parts.keys().copied().collect()) {
             parts.entry(earlier).or_default();
         }

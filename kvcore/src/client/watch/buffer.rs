@@ -3,7 +3,7 @@
 //! An initial listing stands for all changes up to the revisions noted when the watch was opened. Pairs with later
 //! revisions are left out of it, and changes with earlier ones are left out of the events, so nothing arrives twice.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,15 +11,18 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::cursor::{Cursor, Origin};
+use super::cursor::{ByPartition, Cursor, Origin, inherited};
 use crate::client::scan::Pair;
 use crate::types::watch::{Filter, Journaled};
-use crate::types::{Error, Kind, Result, Revision, Token};
+use crate::types::{Error, Kind, Layout, PartitionId, Result, Revision};
 
 /// A watch takes no further changes above this many buffered bytes.
 const BUFFER_BYTES: usize = 1024 * 1024;
 /// What a change counts besides its key and value.
 const OVERHEAD: usize = 128;
+
+/// The slot of a watch of one key. The key's positions continue through all splits, so it needs no other.
+pub(super) const SINGLE: PartitionId = PartitionId(0);
 
 /// A change to a watched key.
 #[derive(Clone, Debug)]
@@ -35,17 +38,16 @@ pub struct Event {
     pub synced: bool,
     /// The cursor before its page, and its own slot and position if it is from a journal.
     cursor: Cursor,
-    at: Option<(usize, u64)>,
+    at: Option<(PartitionId, u64)>,
 }
 
 impl Event {
     /// Resumes the watch after this event, in any process.
     pub fn cursor(&self) -> String {
-        let positions =
-            self.cursor.positions.iter().enumerate().map(|(slot, position)| match self.at {
-                Some((own, position)) if own == slot => position,
-                _ => *position,
-            });
+        let positions = self.cursor.positions.iter().map(|&(slot, position)| match self.at {
+            Some(own) if own.0 == slot => own,
+            _ => (slot, position),
+        });
         Cursor { positions: positions.collect(), ..self.cursor.clone() }.to_text()
     }
 }
@@ -83,7 +85,7 @@ impl Drop for Page {
 
 /// A page in a watch's queue. `next` is the index of a change that the watch wants.
 struct Queued {
-    slot: usize,
+    slot: PartitionId,
     page: Arc<Page>,
     next: usize,
     cursor: Option<Cursor>,
@@ -96,6 +98,8 @@ struct Slot {
     taken: u64,
     /// Its pages in the queue.
     queued: usize,
+    /// Whether its partition has split. Its children take over when the queue has no page of it.
+    replaced: bool,
 }
 
 impl Slot {
@@ -108,13 +112,16 @@ impl Slot {
 enum Marker {
     NotWanted,
     AwaitsTargets,
-    /// Due when these positions are reached.
-    At(Vec<u64>),
+    /// Due when these positions are reached. An ancestor of the listed leaves has the highest of theirs.
+    At(ByPartition),
 }
 
 struct State {
     origin: Arc<Origin>,
-    slots: Vec<Slot>,
+    /// The partitions when the watch was opened or resumed.
+    layout: Layout,
+    /// By partition, as in the cursor.
+    slots: BTreeMap<PartitionId, Slot>,
     queue: VecDeque<Queued>,
     bytes: usize,
     /// Set when the buffer is full, until half of it is taken.
@@ -127,17 +134,41 @@ struct State {
 
 impl State {
     fn cursor(&self) -> Cursor {
-        let positions = self.slots.iter().map(Slot::position).collect();
+        let positions = self.slots.iter().map(|(id, slot)| (*id, slot.position())).collect();
         Cursor { origin: self.origin.clone(), positions, listing: self.listing.clone() }
     }
 
     /// The revision up to which the listing stands for a partition's changes.
-    fn listed_revision(&self, slot: usize) -> Revision {
-        self.origin.listed.get(slot).copied().unwrap_or(0)
+    fn listed_revision(&self, slot: PartitionId) -> Revision {
+        inherited(&self.origin.listed, &self.layout, slot).unwrap_or(0)
+    }
+
+    /// The position that a slot must reach before the marker is due.
+    fn target(&self, slot: PartitionId) -> Option<u64> {
+        let Marker::At(targets) = &self.marker else { return None };
+        inherited(targets, &self.layout, slot)
+    }
+
+    /// Gives a partition a slot, by replacing that of its ancestor. False if that is not possible, or not yet.
+    fn refine(&mut self, partition: PartitionId) -> bool {
+        if self.slots.contains_key(&partition) {
+            return true;
+        }
+        let Some(parent) = self.layout.parent(partition) else { return false };
+        self.refine(parent);
+        let Some(slot) = self.slots.get_mut(&parent) else { return false };
+        slot.replaced = slot.queued > 0;
+        let slot = *slot;
+        if !slot.replaced {
+            self.slots.remove(&parent);
+            self.slots.extend(self.layout.children(parent).map(|child| (child, slot)));
+        }
+        !slot.replaced
     }
 
     fn marker_is_due(&self) -> bool {
-        matches!(&self.marker, Marker::At(targets) if self.slots.iter().zip(targets).all(|(slot, target)| slot.position() >= *target))
+        matches!(self.marker, Marker::At(_))
+            && self.slots.iter().all(|(id, slot)| Some(slot.position()) >= self.target(*id))
     }
 
     fn has_event(&self) -> bool {
@@ -151,7 +182,7 @@ impl State {
         let front = self.queue.front_mut()?;
         let (slot, mut rest) = (front.slot, front.page.changes.iter().skip(front.next));
         let Journaled { position, revision, key, value } = rest.next()?.clone();
-        let progress = self.slots.get_mut(slot)?;
+        let progress = self.slots.get_mut(&slot)?;
         progress.taken = position;
         match rest.position(|change| change.revision > listed) {
             Some(skipped) => {
@@ -175,7 +206,7 @@ pub(super) struct Want {
     pub(super) urgent: bool,
 }
 
-/// The buffer of one watch. A slot is an index into the partitions that its filter concerns.
+/// The buffer of one watch.
 pub(super) struct Buffer {
     pub(super) filter: Arc<Filter>,
     state: Mutex<State>,
@@ -183,9 +214,11 @@ pub(super) struct Buffer {
 }
 
 impl Buffer {
-    pub(super) fn new(filter: Filter, cursor: Cursor, mark_synced: bool) -> Buffer {
-        let slots = cursor.positions.iter().map(|at| Slot { fetched: *at, taken: *at, queued: 0 });
+    pub(super) fn new(filter: Filter, layout: Layout, cursor: Cursor, mark_synced: bool) -> Buffer {
+        let slot = |at| Slot { fetched: at, taken: at, queued: 0, replaced: false };
+        let slots = cursor.positions.iter().map(|&(id, at)| (id, slot(at)));
         let state = State {
+            layout,
             slots: slots.collect(),
             origin: cursor.origin,
             queue: VecDeque::new(),
@@ -255,16 +288,17 @@ impl Buffer {
         let event = state.pop_change();
         let resumes = state.paused && state.bytes <= BUFFER_BYTES / 2;
         state.paused &= !resumes;
-        Ok((event, resumes))
+        let slot = event.as_ref().and_then(|event| state.slots.get(&event.at?.0));
+        let drained = slot.is_some_and(|slot| slot.replaced && slot.queued == 0);
+        Ok((event, resumes || drained))
     }
 
     /// Adds a page of the listing, and waits until it is taken.
     pub(super) async fn push_listed(&self, mut pairs: Vec<Pair>) {
         self.change(|state| {
-            let slots = state.slots.len() as u16;
             pairs.retain(|pair| {
-                pair.revision
-                    <= state.listed_revision(Token::of(&pair.key).partition(slots).0.into())
+                let slot = if self.filter.exact { SINGLE } else { state.layout.leaf_of(&pair.key) };
+                pair.revision <= state.listed_revision(slot)
             });
             state.listed.extend(pairs.into_iter().filter(|_| state.error.is_none()));
         });
@@ -284,37 +318,52 @@ impl Buffer {
     }
 
     /// Sets the positions at which the watcher has caught up.
-    pub(super) fn set_targets(&self, targets: Vec<u64>) {
+    pub(super) fn set_targets(&self, leaves: &ByPartition) {
         self.change(|state| {
+            let mut targets = BTreeMap::<PartitionId, u64>::new();
+            for &(leaf, position) in leaves {
+                for id in state.layout.ancestry(leaf) {
+                    let target = targets.entry(id).or_default();
+                    *target = position.max(*target);
+                }
+            }
             if matches!(state.marker, Marker::AwaitsTargets) && state.error.is_none() {
-                state.marker = Marker::At(targets);
+                state.marker = Marker::At(targets.into_iter().collect());
             }
         });
     }
 
-    /// What it wants from a partition, unless it is full or has ended.
-    pub(super) fn want(&self, slot: usize) -> Option<Want> {
-        let state = self.state.lock();
-        let after =
-            state.slots.get(slot).filter(|_| !state.paused && state.error.is_none())?.fetched;
-        let urgent =
-            matches!(&state.marker, Marker::At(targets) if targets.get(slot) > Some(&after));
-        Some(Want { after, urgent })
+    /// The slot that a partition's journal feeds, if there is one now.
+    fn slot(&self, state: &mut State, partition: PartitionId) -> Option<PartitionId> {
+        match self.filter.exact {
+            true => state.layout.holds(partition, &self.filter.key).then_some(SINGLE),
+            false => state.refine(partition).then_some(partition),
+        }
+    }
+
+    /// What it wants from a partition that exists, unless it is full or has ended.
+    pub(super) fn want(&self, partition: PartitionId) -> Option<Want> {
+        let state = &mut *self.state.lock();
+        let slot =
+            self.slot(state, partition).filter(|_| !state.paused && state.error.is_none())?;
+        let after = state.slots.get(&slot)?.fetched;
+        Some(Want { after, urgent: state.target(slot) > Some(after) })
     }
 
     /// Offers the answer to a poll: all matching changes between `from` and `to`, except up to `oldest`. With `scarce`, the
     /// client's memory for watches is used up.
     pub(super) fn offer(
         &self,
-        slot: usize,
+        partition: PartitionId,
         [from, oldest, to]: [u64; 3],
         page: &Arc<Page>,
         scarce: bool,
     ) {
         let mut guard = self.state.lock();
+        let Some(slot) = self.slot(&mut guard, partition) else { return };
         let (listed, state) = (guard.listed_revision(slot), &mut *guard);
         let open = state.error.is_none();
-        let Some(progress) = state.slots.get_mut(slot).filter(|it| open && it.fetched >= from)
+        let Some(progress) = state.slots.get_mut(&slot).filter(|it| open && it.fetched >= from)
         else {
             return;
         };
@@ -330,8 +379,8 @@ impl Buffer {
             }
             Some(_) if state.paused => return,
             Some(next) => {
-                *progress =
-                    Slot { fetched: to, taken: progress.position(), queued: progress.queued + 1 };
+                let (taken, queued) = (progress.position(), progress.queued + 1);
+                *progress = Slot { fetched: to, taken, queued, ..*progress };
                 state.queue.push_back(Queued { slot, page: page.clone(), next, cursor: None });
                 state.bytes += page.bytes;
                 state.paused = scarce || state.bytes >= BUFFER_BYTES;

@@ -1,27 +1,45 @@
 //! The position of a watch, and its text form: URL-safe base64 of a version, the fields, and a checksum.
+//!
+//! Version 1 has a position for each root, or one for a single key. Version 2 names the partitions, and is used only after a
+//! split. The children of a partition continue from its position.
 
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::types::watch::Filter;
-use crate::types::{Error, Kind, Result, Revision};
+use crate::types::{Error, Kind, Layout, PartitionId, Result};
 
 /// It makes the text begin with a letter, so that no command line takes a cursor for an option.
 const VERSION: u8 = 1;
+const WITH_PARTITIONS: u8 = 2;
+
+/// A number for each partition of a watch, ordered by partition. That of a single key is listed under partition 0.
+pub(super) type ByPartition = Vec<(PartitionId, u64)>;
+
+/// The number of a partition, or else of its nearest ancestor that has one.
+pub(super) fn inherited(
+    numbers: &[(PartitionId, u64)],
+    layout: &Layout,
+    partition: PartitionId,
+) -> Option<u64> {
+    let at = layout
+        .ancestry(partition)
+        .find_map(|id| numbers.binary_search_by_key(&id, |it| it.0).ok())?;
+    numbers.get(at).map(|it| it.1)
+}
 
 /// What stays the same throughout a watch.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug)]
 pub(super) struct Origin {
     cluster: Vec<u8>,
     /// A hash of the key or prefix.
     filter: [u8; 8],
     /// For each partition of the watch, the revision up to which the initial listing stands for the changes. Empty without one.
-    pub(super) listed: Vec<Revision>,
+    pub(super) listed: ByPartition,
 }
 
 fn hash(filter: &Filter) -> [u8; 8] {
@@ -29,7 +47,7 @@ fn hash(filter: &Filter) -> [u8; 8] {
 }
 
 impl Origin {
-    pub(super) fn new(cluster: &[u8], filter: &Filter, listed: Vec<Revision>) -> Origin {
+    pub(super) fn new(cluster: &[u8], filter: &Filter, listed: ByPartition) -> Origin {
         Origin { cluster: cluster.to_vec(), filter: hash(filter), listed }
     }
 }
@@ -39,7 +57,7 @@ impl Origin {
 pub(super) struct Cursor {
     pub(super) origin: Arc<Origin>,
     /// The journal position for each partition of the watch.
-    pub(super) positions: Arc<[u64]>,
+    pub(super) positions: Arc<[(PartitionId, u64)]>,
     /// During the initial listing, the last key that was listed; empty before the first.
     pub(super) listing: Option<Bytes>,
 }
@@ -50,9 +68,22 @@ fn invalid(message: &str) -> Error {
 
 impl Cursor {
     pub(super) fn to_text(&self) -> String {
-        let fields = (&*self.origin, &*self.positions, &self.listing);
+        let Origin { cluster, filter, listed } = &*self.origin;
+        let dense = |all: &[(PartitionId, u64)]| (0..).zip(all).all(|(nth, it)| it.0.0 == nth);
+        let numbers = |all: &[(PartitionId, u64)]| Vec::from_iter(all.iter().map(|it| it.1));
+        let (positions, listing) = (&*self.positions, &self.listing);
+        let encoded = match dense(positions) && dense(listed) {
+            true => {
+                let fields = (cluster, filter, numbers(listed), numbers(positions), listing);
+                postcard::to_extend(&fields, vec![VERSION])
+            }
+            false => {
+                let fields = (cluster, filter, listed, positions, listing);
+                postcard::to_extend(&fields, vec![WITH_PARTITIONS])
+            }
+        };
         // Encoding these types into a vector cannot fail.
-        let mut bytes = postcard::to_extend(&fields, vec![VERSION]).unwrap_or_default();
+        let mut bytes = encoded.unwrap_or_default();
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -63,6 +94,7 @@ impl Cursor {
         match bytes.split_last_chunk() {
             Some((body, sum)) if crc32c::crc32c(body).to_le_bytes() == *sum => match body {
                 [VERSION, fields @ ..] => Cursor::of_fields(fields).ok_or_else(malformed),
+                [WITH_PARTITIONS, fields @ ..] => Cursor::of_named(fields).ok_or_else(malformed),
                 [] => Err(malformed()),
                 _ => Err(invalid("the cursor is from a newer version of distkv; upgrade this one")),
             },
@@ -71,11 +103,24 @@ impl Cursor {
     }
 
     fn of_fields(fields: &[u8]) -> Option<Cursor> {
-        let (origin, positions, listing): (Origin, Vec<u64>, Option<Bytes>) =
+        let (cluster, filter, listed, positions, listing): (_, _, Vec<u64>, Vec<u64>, _) =
             postcard::from_bytes(fields).ok()?;
-        let whole =
-            origin.listed.len() == positions.len() || origin.listed.is_empty() && listing.is_none();
-        whole.then(|| Cursor { origin: Arc::new(origin), positions: positions.into(), listing })
+        let named = |all: Vec<u64>| Vec::from_iter((0..=u16::MAX).map(PartitionId).zip(all));
+        (listed.is_empty() || listed.len() == positions.len()).then_some(())?;
+        Cursor::of(Origin { cluster, filter, listed: named(listed) }, named(positions), listing)
+    }
+
+    fn of_named(fields: &[u8]) -> Option<Cursor> {
+        let (cluster, filter, listed, positions, listing) = postcard::from_bytes(fields).ok()?;
+        Cursor::of(Origin { cluster, filter, listed }, positions, listing)
+    }
+
+    fn of(origin: Origin, positions: ByPartition, listing: Option<Bytes>) -> Option<Cursor> {
+        let ordered = |all: &ByPartition| all.is_sorted_by(|one, next| one.0 < next.0);
+        let valid = ordered(&origin.listed)
+            && ordered(&positions)
+            && (listing.is_none() || !origin.listed.is_empty());
+        valid.then(|| Cursor { origin: Arc::new(origin), positions: positions.into(), listing })
     }
 
     /// Parses a cursor that is meant to resume a watch of that filter.
@@ -87,16 +132,24 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Checks that it belongs to the cluster whose journals have reached these positions.
-    pub(super) fn check(&self, cluster: &[u8], now: &[u64]) -> Result<()> {
-        let reached = self.positions.len() == now.len()
-            && self.positions.iter().zip(now).all(|(at, now)| at <= now);
-        match self.origin.cluster == cluster {
-            true if reached => Ok(()),
-            true => Err(invalid(
+    /// The same cursor for the leaves of the cluster whose journals have reached these positions.
+    pub(super) fn resumed(
+        self,
+        cluster: &[u8],
+        layout: &Layout,
+        now: &ByPartition,
+    ) -> Result<Cursor> {
+        let positions = now.iter().map(|&(leaf, now)| {
+            Some((leaf, inherited(&self.positions, layout, leaf).filter(|at| *at <= now)?))
+        });
+        match (self.origin.cluster == cluster, positions.collect()) {
+            (true, Some(positions)) => Ok(Cursor { positions, ..self }),
+            (true, None) => Err(invalid(
                 "the cursor is ahead of this cluster's history; watch again without it",
             )),
-            false => Err(invalid("the cursor belongs to another cluster; watch again without it")),
+            (false, _) => {
+                Err(invalid("the cursor belongs to another cluster; watch again without it"))
+            }
         }
     }
 }
@@ -107,7 +160,10 @@ impl Cursor {
 /// `InvalidArgument` if they are neither.
 pub fn rewrite_cursor(bytes: &[u8]) -> Result<Bytes> {
     let cursor = Cursor::decode(&String::from_utf8_lossy(bytes));
-    Ok(cursor.or_else(|error| Cursor::of_fields(bytes).ok_or(error))?.to_text().into())
+    Ok(cursor
+        .or_else(|error| Cursor::of_fields(bytes).or_else(|| Cursor::of_named(bytes)).ok_or(error))?
+        .to_text()
+        .into())
 }
 
 #[cfg(test)]
@@ -118,18 +174,38 @@ mod tests {
         Filter { exact: false, key: key.into() }
     }
 
+    fn at(numbers: &[(u16, u64)]) -> ByPartition {
+        numbers.iter().map(|&(id, number)| (PartitionId(id), number)).collect()
+    }
+
+    #[test]
+    fn a_cursor_from_before_a_split_resumes_in_the_children() {
+        let (cursor, layout) = (Cursor::decode(&text()).unwrap(), Layout::new(2));
+        assert!(text().starts_with("AQ"), "version 1");
+        let leaves = at(&[(0, 9), (4, 300), (5, 400)]);
+        let resumed = cursor.resumed(b"cluster", &layout, &leaves).unwrap();
+        let again = Cursor::decode(&resumed.to_text()).unwrap();
+        assert_eq!(*again.positions, at(&[(0, 7), (4, 300), (5, 300)]));
+        assert_eq!(inherited(&again.origin.listed, &layout, PartitionId(5)), Some(5));
+        assert!(again.resumed(b"cluster", &layout, &at(&[(0, 9), (1, 500)])).is_err());
+    }
+
     fn text() -> String {
-        let origin = Arc::new(Origin::new(b"cluster", &prefix("a/"), vec![4, 5]));
-        Cursor { origin, positions: [7, 300].into(), listing: Some("a/x".into()) }.to_text()
+        let origin = Arc::new(Origin::new(b"cluster", &prefix("a/"), at(&[(0, 4), (1, 5)])));
+        Cursor { origin, positions: at(&[(0, 7), (1, 300)]).into(), listing: Some("a/x".into()) }
+            .to_text()
     }
 
     #[test]
     fn a_cursor_resumes_only_its_own_watch() {
         let cursor = Cursor::parse(&format!("{}\n", text()), &prefix("a/")).unwrap();
         assert_eq!(cursor.to_text(), text());
-        cursor.check(b"cluster", &[7, 301]).unwrap();
-        assert!(cursor.check(b"other", &[7, 301]).is_err());
-        assert!(cursor.check(b"cluster", &[6, 301]).is_err());
+        let resume = |cluster, first| {
+            cursor.clone().resumed(cluster, &Layout::new(2), &at(&[(0, first), (1, 301)]))
+        };
+        resume(&b"cluster"[..], 7).unwrap();
+        assert!(resume(b"other", 7).is_err());
+        assert!(resume(b"cluster", 6).is_err());
         assert!(Cursor::parse(&text(), &prefix("b/")).is_err());
         assert!(Cursor::parse(&text(), &Filter { exact: true, ..prefix("a/") }).is_err());
     }

@@ -3,12 +3,12 @@
 //! Watches form groups. A group keeps one long poll per partition for the watches that are up to date. A second poll, which
 //! never waits, serves those that are behind, so a slow watcher delays no other.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, executed};
 use crate::types::watch::{Filter, Journaled};
-use crate::types::{Bug, Error, Freshness, Kind, PartitionId, Result, Token, limits, planted};
+use crate::types::{Bug, Error, Freshness, Kind, Layout, PartitionId, Result, limits, planted};
 
 /// The keys and prefixes of a group take at most this many bytes, plus one of them.
 const GROUP_BYTES: usize = 64 * 1024;
@@ -36,12 +36,6 @@ const PAGE_BYTES: u32 = 256 * 1024;
 const SMALL_PAGE_BYTES: u32 = 16 * 1024;
 /// The first pause after a failed poll. It doubles up to [`PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
-
-/// The partitions that a filter concerns.
-pub(super) fn partitions_of(filter: &Filter, partitions: u16) -> Range<u16> {
-    let PartitionId(own) = Token::of(&filter.key).partition(partitions);
-    if filter.exact { own..own + 1 } else { 0..partitions }
-}
 
 /// The groups of one client.
 pub(in crate::client) struct Hub {
@@ -61,8 +55,10 @@ impl Default for Hub {
 
 /// Watches that share polls. It ends with its last member.
 pub(super) struct Group {
-    /// The partitions that each member concerns.
-    partitions: Range<u16>,
+    /// The leaf that held the key of each member when it joined; `None` for prefixes.
+    leaf: Option<PartitionId>,
+    /// The partitions that it polls.
+    polled: AtomicUsize,
     members: Mutex<Vec<Arc<Buffer>>>,
     /// Changes when a member may want something that the polls in flight do not ask for.
     changed: watch::Sender<()>,
@@ -73,11 +69,45 @@ struct Running(Client, Arc<Group>);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.background.hub.needed.fetch_sub(self.1.partitions.len(), Ordering::Relaxed);
+        self.0
+            .background
+            .hub
+            .needed
+            .fetch_sub(self.1.polled.load(Ordering::Relaxed), Ordering::Relaxed);
         let members = std::mem::take(&mut *self.1.members.lock());
         for buffer in members {
             buffer.close(Error::new(Kind::Closed, "the watch's client or node is closed"));
         }
+    }
+}
+
+impl Running {
+    /// Polls partitions, and after a split their children, until the group has no members.
+    async fn follow_all(&self, partitions: Vec<PartitionId>) {
+        let mut following: FuturesUnordered<_> =
+            partitions.into_iter().map(|id| self.follow(id)).collect();
+        while let Some(Some(children)) = following.next().await {
+            following.extend(children.map(|child| self.follow(child)));
+        }
+    }
+
+    /// Polls one partition. Returns its children if it splits.
+    fn follow(&self, partition: PartitionId) -> BoxFuture<'_, Option<[PartitionId; 2]>> {
+        let Running(client, group) = self;
+        let counts = [&client.background.hub.needed, &group.polled];
+        counts.iter().for_each(|count| _ = count.fetch_add(1, Ordering::Relaxed));
+        let followed = async move {
+            let head = &AtomicU64::new(0);
+            let poller = |live| Poller { client, group, partition, head, live }.run();
+            let children = tokio::select! {
+                biased;
+                children = poller(true) => children,
+                children = poller(false) => children,
+            };
+            counts.iter().for_each(|count| _ = count.fetch_sub(1, Ordering::Relaxed));
+            children
+        };
+        followed.boxed()
     }
 }
 
@@ -87,9 +117,10 @@ impl Hub {
         &self,
         client: &Client,
         buffer: &Arc<Buffer>,
-        partitions: u16,
+        layout: &Layout,
     ) -> Result<Arc<Group>> {
-        let (member, partitions) = (buffer.clone(), partitions_of(&buffer.filter, partitions));
+        let member = buffer.clone();
+        let leaf = buffer.filter.exact.then(|| layout.leaf_of(&buffer.filter.key));
         let (mut groups, mut watches) = (self.groups.lock(), 0);
         groups.retain(|group| {
             let members = group.members.lock().len();
@@ -101,7 +132,7 @@ impl Hub {
                 "the client has too many open watches; close some, or watch a common prefix";
             return Err(Error::new(Kind::Overloaded, message).with("limit", limits::WATCHES));
         }
-        for group in groups.iter().filter(|group| group.partitions == partitions) {
+        for group in groups.iter().filter(|group| group.leaf == leaf) {
             let mut members = group.members.lock();
             if (1..limits::POLL_FILTERS).contains(&members.len())
                 && members.iter().map(|it| it.filter.key.len()).sum::<usize>() < GROUP_BYTES
@@ -112,23 +143,16 @@ impl Hub {
             }
         }
         let group = Arc::new(Group {
-            partitions: partitions.clone(),
+            leaf,
+            polled: AtomicUsize::default(),
             members: Mutex::new(vec![member]),
             changed: watch::Sender::new(()),
         });
         groups.push(group.clone());
         drop(groups);
-        self.needed.fetch_add(partitions.len(), Ordering::Relaxed);
+        let partitions = leaf.map_or_else(|| layout.leaves().collect(), |leaf| vec![leaf]);
         let running = Running(client.clone(), group.clone());
-        let task = async move {
-            let Running(client, group) = &running;
-            let heads: Vec<_> = partitions.clone().map(|_| AtomicU64::new(0)).collect();
-            let pollers = partitions.zip(&heads).flat_map(|(partition, head)| {
-                [true, false].map(|live| Poller { client, group, partition, head, live }.run())
-            });
-            // They all end together.
-            pollers.collect::<FuturesUnordered<_>>().next().await;
-        };
+        let task = async move { running.follow_all(partitions).await };
         client.background.spawn(task.boxed());
         Ok(group)
     }
@@ -151,11 +175,8 @@ impl Group {
         }
     }
 
-    /// The members, each with its slot for a partition.
-    fn members_in(&self, partition: u16) -> impl Iterator<Item = (Arc<Buffer>, usize)> + use<> {
-        let (members, slot) =
-            (self.members.lock().clone(), usize::from(partition - self.partitions.start));
-        members.into_iter().map(move |buffer| (buffer, slot))
+    fn members(&self) -> Vec<Arc<Buffer>> {
+        self.members.lock().clone()
     }
 }
 
@@ -179,20 +200,24 @@ impl Plan {
 struct Poller<'a> {
     client: &'a Client,
     group: &'a Group,
-    partition: u16,
+    partition: PartitionId,
     /// The position of the last long poll. Members below it are behind.
     head: &'a AtomicU64,
     live: bool,
 }
 
 impl Poller<'_> {
-    /// Polls until the group has no members.
-    async fn run(self) {
+    /// Polls until the group has no members, or else returns the children that have replaced the partition.
+    async fn run(self) -> Option<[PartitionId; 2]> {
         let (mut changed, mut failures) = (self.group.changed.subscribe(), 0);
         loop {
             changed.mark_unchanged();
             if self.group.members.lock().is_empty() {
-                return;
+                return None;
+            }
+            if let Some(layout) = self.client.layout.get().filter(|it| it.has_split(self.partition))
+            {
+                return Some(layout.children(self.partition));
             }
             let Some(plan) = self.plan() else {
                 drop(changed.changed().await);
@@ -233,8 +258,10 @@ impl Poller<'_> {
     fn plan(&self) -> Option<Plan> {
         let head = self.head.load(Ordering::Relaxed);
         let mut plan = Plan { after: u64::MAX, filters: Vec::new(), waits: self.live };
-        for (buffer, slot) in self.group.members_in(self.partition) {
-            if let Some(want) = buffer.want(slot).filter(|want| (want.after >= head) == self.live) {
+        for buffer in self.group.members() {
+            if let Some(want) =
+                buffer.want(self.partition).filter(|want| (want.after >= head) == self.live)
+            {
                 plan.after = plan.after.min(want.after);
                 plan.waits &= !want.urgent;
                 if let Err(at) = plan.filters.binary_search(&buffer.filter) {
@@ -245,14 +272,15 @@ impl Poller<'_> {
         Some(plan).filter(|plan| !plan.filters.is_empty())
     }
 
+    /// `None` if the partition has split.
     async fn request(
         &self,
         filters: &[Arc<Filter>],
         after: u64,
         wait: Duration,
-    ) -> Result<message::Polled> {
+    ) -> Result<Option<message::Polled>> {
         let poll = message::Poll {
-            partition: self.partition.into(),
+            partition: self.partition.0.into(),
             filters: filters.iter().map(|filter| Filter::clone(filter).into()).collect(),
             after,
             bytes: if self.client.background.hub.is_scarce() {
@@ -266,13 +294,15 @@ impl Poller<'_> {
         let execute = message::Execute { operation, ..message::Execute::default() };
         // As long as a long poll in any case, so that a large value can arrive.
         let sent = self.client.send_once(
-            Some(PartitionId(self.partition)),
+            Some(self.partition),
             execute,
             Freshness::default(),
             WAIT + TIMEOUT,
         );
-        match sent.await?.result {
-            Some(executed::Result::Polled(polled)) => Ok(polled),
+        let executed = sent.await?;
+        match executed.result {
+            Some(executed::Result::Polled(polled)) => Ok(Some(polled)),
+            None if executed.leaves.len() > 1 => Ok(None),
             _ => Err(unexpected()),
         }
     }
@@ -286,8 +316,9 @@ impl Poller<'_> {
         let polled = self
             .request(&plan.filters, after, if plan.waits { wait } else { Duration::ZERO })
             .await?;
+        let Some(polled) = polled else { return Ok(true) };
         let mut pages = vec![None; plan.filters.len()];
-        for (buffer, slot) in self.group.members_in(self.partition) {
+        for buffer in self.group.members() {
             let Ok(index) = plan.filters.binary_search(&buffer.filter) else { continue };
             let Some(page) = pages.get_mut(index) else { continue };
             let page = page.get_or_insert_with(|| {
@@ -295,7 +326,12 @@ impl Poller<'_> {
             });
             let incomplete = polled.incomplete.iter().find(|it| it.filter as usize == index);
             let oldest = incomplete.map_or(0, |it| it.oldest);
-            buffer.offer(slot, [plan.after, oldest, polled.position], page, hub.is_scarce());
+            buffer.offer(
+                self.partition,
+                [plan.after, oldest, polled.position],
+                page,
+                hub.is_scarce(),
+            );
         }
         if !self.live {
             self.group.replan();
@@ -313,10 +349,10 @@ impl Poller<'_> {
                 _ => Some(error.again()),
             };
             if let Some(error) = refused.filter(|error| !error.kind().retryable()) {
-                let members = self.group.members_in(self.partition);
+                let members = self.group.members().into_iter();
                 members
-                    .filter(|(it, _)| filter.contains(&it.filter))
-                    .for_each(|(it, _)| it.fail(error.again()));
+                    .filter(|it| filter.contains(&it.filter))
+                    .for_each(|it| it.fail(error.again()));
             }
         }
     }

@@ -11,24 +11,27 @@ mod buffer;
 mod cursor;
 mod hub;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use tokio::time::Instant;
 
 pub use self::buffer::Event;
-use self::buffer::{Buffer, history_lost};
+use self::buffer::{Buffer, SINGLE, history_lost};
 pub use self::cursor::rewrite_cursor;
-use self::cursor::{Cursor, Origin};
+use self::cursor::{ByPartition, Cursor, Origin};
 use self::hub::Group;
 pub(super) use self::hub::Hub;
 use super::operations::{Client, unexpected};
+use super::retry::LONGEST;
 use super::scan::{Pair, Query, Scan, behind, just_behind};
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, executed};
 use crate::types::watch::Filter;
-use crate::types::{Error, Freshness, Kind, PartitionId, Result};
+use crate::types::{Error, Freshness, Kind, Layout, PartitionId, Result};
 
 /// The timeout of each request of an open watch, besides its wait, and the pause after one has failed.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -63,19 +66,21 @@ impl Client {
         self.limits.check_filter(&query.filter)?;
         let filter = query.filter.copied();
         let resumed = query.cursor.map(|text| Cursor::parse(&text, &filter)).transpose()?;
-        let subscribed = self.subscribe(&filter, timeout).await?;
-        let cluster = subscribed.first().map(|it| it.cluster.as_ref()).unwrap_or_default();
-        let now: Vec<u64> = subscribed.iter().map(|it| it.position).collect();
+        let (layout, subscribed) = self.subscribe(&filter, timeout).await?;
+        let cluster = subscribed.values().next().map(|it| it.cluster.as_ref()).unwrap_or_default();
+        let now = positions(&subscribed);
         let cursor = match resumed {
             Some(cursor) => {
-                cursor.check(cluster, &now)?;
-                if cursor.positions.iter().zip(&subscribed).any(|(at, it)| *at < it.oldest) {
+                let cursor = cursor.resumed(cluster, &layout, &now)?;
+                if cursor.positions.iter().zip(subscribed.values()).any(|(at, it)| at.1 < it.oldest)
+                {
                     return Err(history_lost());
                 }
                 cursor
             }
             None => {
-                let listed = subscribed.iter().filter(|_| query.initial).map(|it| it.revision);
+                let listed = subscribed.iter().filter(|_| query.initial);
+                let listed = listed.map(|(slot, it)| (*slot, it.revision));
                 let origin = Arc::new(Origin::new(cluster, &filter, listed.collect()));
                 Cursor {
                     origin,
@@ -85,11 +90,11 @@ impl Client {
             }
         };
         let listing = cursor.listing.clone();
-        let buffer = Arc::new(Buffer::new(filter, cursor, query.mark_synced));
+        let buffer = Arc::new(Buffer::new(filter, layout.clone(), cursor, query.mark_synced));
         if listing.is_none() {
-            buffer.set_targets(now);
+            buffer.set_targets(&now);
         }
-        let group = self.background.hub.join(self, &buffer, self.partitions(timeout).await?)?;
+        let group = self.background.hub.join(self, &buffer, &layout)?;
         if let Some(after) = listing {
             let (client, buffer, group) = (self.clone(), buffer.clone(), group.clone());
             let task = async move {
@@ -107,27 +112,40 @@ impl Client {
         Ok(Watch { buffer, group })
     }
 
-    /// Subscribes in each partition that the filter concerns.
+    /// Subscribes in each leaf that the filter concerns. Returns the layout that it found, and the answers by slot.
     async fn subscribe(
         &self,
         filter: &Filter,
         timeout: Duration,
-    ) -> Result<Vec<message::Subscribed>> {
-        let steps = hub::partitions_of(filter, self.partitions(timeout).await?).map(|number| {
-            let request = message::Subscribe {
-                partition: number.into(),
-                filter: Some(filter.clone().into()),
+    ) -> Result<(Layout, Subscriptions)> {
+        let deadline = Instant::now() + timeout.min(LONGEST);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let mut layout = self.layout(timeout).await?;
+        loop {
+            let leaves = match filter.exact {
+                true => vec![layout.leaf_of(&filter.key)],
+                false => layout.leaves().collect(),
             };
-            (PartitionId(number), Step::Subscribe(request))
-        });
-        let results =
-            self.steps(steps.collect(), Freshness::default(), timeout).await?.into_iter().map(
-                |result| match result {
-                    executed::Result::Subscribed(subscribed) => Ok(subscribed),
-                    _ => Err(unexpected()),
-                },
-            );
-        results.collect()
+            let steps = leaves.iter().map(|leaf| {
+                let (partition, filter) = (leaf.0.into(), Some(filter.clone().into()));
+                (*leaf, Step::Subscribe(message::Subscribe { partition, filter }))
+            });
+            let results = self.steps(steps.collect(), Freshness::default(), left()).await?;
+            let mut subscribed = Subscriptions::new();
+            for (leaf, result) in leaves.iter().zip(results) {
+                if let Some(executed::Result::Subscribed(answer)) = result {
+                    subscribed.insert(if filter.exact { SINGLE } else { *leaf }, answer);
+                }
+            }
+            if subscribed.len() == leaves.len() {
+                return Ok((layout, subscribed));
+            }
+            // The others have split, and have named their leaves.
+            let before = std::mem::replace(&mut layout, self.layout(left()).await?);
+            if before == layout {
+                return Err(unexpected());
+            }
+        }
     }
 
     /// Lists the keys after `after`, one page whenever the watcher has taken the last.
@@ -162,12 +180,19 @@ impl Client {
         // Keys that changed during the listing were left out of it. Their events lie before these positions.
         while buffer.awaits_targets() {
             match self.subscribe(&buffer.filter, TIMEOUT).await {
-                Ok(all) => buffer.set_targets(all.iter().map(|it| it.position).collect()),
+                Ok((_, all)) => buffer.set_targets(&positions(&all)),
                 Err(error) => pause_after(error).await?,
             }
         }
         Ok(())
     }
+}
+
+/// The answers to a subscription, by slot.
+type Subscriptions = BTreeMap<PartitionId, message::Subscribed>;
+
+fn positions(subscribed: &Subscriptions) -> ByPartition {
+    subscribed.iter().map(|(slot, it)| (*slot, it.position)).collect()
 }
 
 /// Pauses after an error that may pass, and returns any other.

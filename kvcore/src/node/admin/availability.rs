@@ -1,5 +1,6 @@
 //! Which partitions are under-replicated or unavailable, as one node sees them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::metadata::State;
@@ -15,17 +16,14 @@ pub(crate) fn under_replicated(state: &State) -> impl Iterator<Item = PartitionI
 
 /// How many replicas a node is to get of under-replicated partitions, in moves that have not begun.
 pub(crate) async fn unplaced(state: Arc<State>, node: NodeId) -> Result<usize> {
-    let absent: Vec<_> =
+    let absent: BTreeSet<_> =
         under_replicated(&state).filter(|id| state.hosted(*id, node).is_none()).collect();
     if absent.is_empty() {
         return Ok(0);
     }
-    let target = propose(state).await?.after();
-    Ok(absent
-        .iter()
-        .filter_map(|id| target.get(usize::from(id.0)))
-        .filter(|nodes| nodes.contains(&node))
-        .count())
+    let proposal = propose(state).await?;
+    let target = proposal.partitions.iter().zip(proposal.after());
+    Ok(target.filter(|(id, nodes)| absent.contains(id) && nodes.contains(&node)).count())
 }
 
 /// The partitions that do not serve through this node. For one without a voter here it goes by the holders' reports.

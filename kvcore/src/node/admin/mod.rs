@@ -3,7 +3,7 @@
 //!
 //! A leave or unforced removal is refused if it would leave a group without a reachable quorum.
 //!
-//! - `status` and `ring_status` define the reports.
+//! - `status`, `ring_status` and `scaling` define the reports.
 //! - `availability` finds under-replicated and unavailable partitions.
 //! - `checks` implements the cluster-wide health checks.
 //! - `upgrade` reports and raises the feature level.
@@ -12,6 +12,7 @@ pub(super) mod access;
 pub(super) mod availability;
 pub(super) mod checks;
 pub(super) mod ring_status;
+pub(super) mod scaling;
 pub(super) mod status;
 pub(super) mod upgrade;
 
@@ -19,17 +20,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::ring_status::{MoveStatus, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, json};
+use self::scaling::PlannedSplit;
 use self::status::Report;
 use super::context::Core;
 use super::health::report;
 use super::health::report::{Size, sizes};
-use super::rebalance::metadata_voters;
 use super::rebalance::plan::{Proposal, decides, propose, running};
-use crate::metadata::{Change, State};
-use crate::placement::{Replica, Step, Weighted};
+use super::rebalance::{metadata_voters, split_policy};
+use crate::metadata::{Change, Member, State};
+use crate::placement::{Replica, Step};
+use crate::raft::blocking;
+use crate::rpc::convert;
 use crate::rpc::message::{self, manage};
-use crate::types::config::Retune;
-use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
+use crate::types::config::{Rescale, Retune};
+use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result, level};
 
 /// How long a member without a link may take to show that it is there.
 const DIAL: Duration = Duration::from_secs(1);
@@ -39,15 +43,19 @@ const NEWCOMERS: usize = 1000;
 const STEP: f64 = 0.3;
 
 /// Describes the node and its cluster.
-pub(super) async fn describe(core: &Core, ring: bool) -> Result<message::Described> {
-    let state = core.state();
+pub(super) async fn describe(core: &Core, asked: message::Describe) -> Result<message::Described> {
+    let (state, mut described) = (core.state(), message::Described::default());
     let mut report = status::report(core);
     report.status.lagging += availability::unplaced(state, core.node).await?;
-    if ring {
+    let sizes = if asked.ring || asked.scaling { sizes(core).await } else { BTreeMap::new() };
+    if asked.ring {
         let then = propose(core.state()).await?.then();
-        report.ring = Some(self::ring(core, &report, &then, &sizes(core).await));
+        report.ring = Some(self::ring(core, &report, &then, &sizes));
     }
-    Ok(message::Described { json: json(&report)? })
+    if asked.scaling {
+        described.scaling = json(&scaling::report(&core.state(), &sizes, &report::vitals(core)))?;
+    }
+    Ok(message::Described { json: json(&report)?, ..described })
 }
 
 fn ring(
@@ -86,8 +94,8 @@ fn ring(
     });
     RingStatus {
         epoch: state.epoch().0,
-        partitions: state.config.partitions,
-        replication_factor: state.config.replication_factor,
+        partitions: state.table.layout.count(),
+        replication_factor: state.scaling().replication_factor,
         nodes: loads.collect(),
         moves: moves.collect(),
         tuning: state.tuning.clone(),
@@ -100,14 +108,21 @@ fn ring(
 /// `NotFound` for one that would leave but is no member; `InvalidArgument` if nobody would be left.
 pub(super) async fn plan(core: &Core, question: message::Plan) -> Result<message::Planned> {
     let state = core.state();
-    let what_if = WhatIf::of(&state, question)?;
-    let (map, members, copies) = (state.clone(), what_if.members.clone(), what_if.copies);
-    let proposed =
-        tokio::task::spawn_blocking(move || Proposal::with(&map, &members, copies)).await;
-    let proposal = proposed
-        .map_err(|error| Error::internal("rebalance planning was interrupted").because(error))?;
-    let sizes = sizes(core).await;
-    let name = |node: NodeId| what_if.names.get(&node).cloned().unwrap_or_else(|| node.to_string());
+    let WhatIf { state: mut assumed, names } = WhatIf::of(&state, question)?;
+    let mut sizes = sizes(core).await;
+    let (proposal, splits, sizes) = blocking(move || {
+        let splits = split_policy::assume_all(&mut assumed, &mut sizes);
+        Ok((Proposal::of(&assumed), splits, sizes))
+    })
+    .await?;
+    let splits = splits.into_iter().map(|(partition, reason, bytes)| PlannedSplit {
+        partition: partition.0,
+        into: scaling::children(&state, partition),
+        reason: reason.into(),
+        bytes,
+    });
+    let splits = json(&Vec::from_iter(splits))?;
+    let name = |node: NodeId| names.get(&node).cloned().unwrap_or_else(|| node.to_string());
     let steps = proposal.steps.iter().filter(|step| !state.moves.contains_key(&step.partition));
     let planned = |step: &Step| PlannedMove {
         partition: step.partition.0,
@@ -118,7 +133,7 @@ pub(super) async fn plan(core: &Core, question: message::Plan) -> Result<message
     let moves: Vec<PlannedMove> = steps.map(planned).collect();
     let at_once = state.tuning.moves_per_node as usize;
     let (now, then) = (proposal.now(), proposal.then());
-    let known = state.members.keys().chain(what_if.names.keys()).chain(then.keys());
+    let known = state.members.keys().chain(names.keys()).chain(then.keys());
     let nodes: BTreeSet<NodeId> = known.copied().collect();
     let load = |node: NodeId| PlannedLoad {
         id: name(node),
@@ -132,20 +147,22 @@ pub(super) async fn plan(core: &Core, question: message::Plan) -> Result<message
         nodes: nodes.into_iter().map(load).collect(),
         moves,
     };
-    Ok(message::Planned { json: json(&plan)? })
+    Ok(message::Planned { json: json(&plan)?, splits })
 }
 
-/// The members of a question.
+/// The metadata that a question assumes.
 struct WhatIf {
-    members: Vec<Weighted>,
-    copies: usize,
+    state: State,
     /// Those that are not there yet.
     names: BTreeMap<NodeId, String>,
 }
 
 impl WhatIf {
     fn of(state: &State, question: message::Plan) -> Result<WhatIf> {
-        let mut members = state.weighted();
+        let mut assumed = state.clone();
+        if let Some(change) = question.rescale {
+            assumed.rescale(change.into())?;
+        }
         if question.with.len() > NEWCOMERS {
             return Err(Error::new(
                 Kind::InvalidArgument,
@@ -156,10 +173,10 @@ impl WhatIf {
         }
         for leaver in &question.without {
             let leaver = NodeId(*leaver);
-            if !state.members.contains_key(&leaver) {
+            let Some(member) = assumed.members.get_mut(&leaver) else {
                 return Err(Error::new(Kind::NotFound, "no such member").with("node", leaver));
-            }
-            members.retain(|member| member.node != leaver);
+            };
+            member.leaving = true;
         }
         let mut names = BTreeMap::new();
         for (number, newcomer) in question.with.into_iter().enumerate() {
@@ -167,23 +184,26 @@ impl WhatIf {
             let taken = |node| state.members.contains_key(&node) || names.contains_key(&node);
             let node = (1..).map(NodeId).find(|node| !taken(*node)).unwrap_or_default();
             names.insert(node, format!("new-{}", number + 1));
-            members.push(Weighted {
+            assumed.members.insert(
                 node,
-                weight_milli: newcomer.weight_milli,
-                zone: Some(newcomer.zone).filter(|zone| !zone.is_empty()),
-            });
+                Member {
+                    node,
+                    address: String::new(),
+                    metadata: ReplicaId::default(),
+                    leaving: false,
+                    dead: false,
+                    weight_milli: newcomer.weight_milli,
+                    zone: Some(newcomer.zone).filter(|zone| !zone.is_empty()),
+                },
+            );
         }
-        if members.is_empty() {
+        if !assumed.members.values().any(Member::stays) {
             return Err(Error::new(
                 Kind::InvalidArgument,
                 "the plan removes every node, so nobody would be left; keep at least one",
             ));
         }
-        let dead = state.members.values().filter(|member| member.dead && !member.leaving);
-        let dead = dead.filter(|member| !question.without.contains(&member.node.0));
-        let all = members.len() + dead.count();
-        let copies = usize::from(state.config.replication_factor).min(all);
-        Ok(WhatIf { members, copies, names })
+        Ok(WhatIf { state: assumed, names })
     }
 }
 
@@ -246,6 +266,16 @@ pub(super) async fn manage(
                 max_dead_milli: tune.max_dead_milli,
             },
         },
+        Some(manage::Action::Rescale(change)) => {
+            require_scaling(core, "changing the replication factor or the settings for splits")
+                .await?;
+            let Rescale { replication_factor, auto_split, split_size } = change.into();
+            Change::Rescale { replication_factor, auto_split, split_size }
+        }
+        Some(manage::Action::Split(split)) => {
+            require_scaling(core, "splitting a partition").await?;
+            Change::RequestSplit { partition: convert::partition_id(split.partition) }
+        }
         None => {
             return Err(Error::new(
                 Kind::Unsupported,
@@ -258,14 +288,28 @@ pub(super) async fn manage(
         Change::Prefer { partition, node } => {
             error.with("partition", partition.0).with("node", node)
         }
+        Change::RequestSplit { partition } => error.with("partition", partition),
         _ => error,
     })?;
     // The map here may be a little older than the decision.
-    let mut tuning = core.state().tuning.clone();
-    if let Change::Tune { change } = &change {
-        tuning = tuning.changed(change)?;
+    let mut state = State::clone(&core.state());
+    match change {
+        Change::Tune { change } => state.tuning = state.tuning.changed(&change)?,
+        Change::Rescale { replication_factor, auto_split, split_size } => {
+            state.rescale(Rescale { replication_factor, auto_split, split_size })?;
+        }
+        _ => {}
     }
-    Ok(message::Managed { tuning: json(&tuning)? })
+    Ok(message::Managed { tuning: json(&state.tuning)?, scaling: json(&state.scaling())? })
+}
+
+/// Checks the feature level before a change is logged that older versions cannot decode.
+async fn require_scaling(core: &Core, feature: &str) -> Result<()> {
+    if core.state().level < level::SCALING {
+        // The upgrade may have been finalized a moment ago.
+        drop(access::sync(core).await);
+    }
+    level::require(core.state().level, level::SCALING, feature)
 }
 
 /// The members that can be reached, if need be by trying once more: one that has come just now may have no link yet.
@@ -351,9 +395,8 @@ fn check_removal(core: &Core, node: NodeId) -> Result<()> {
     alive.retain(|node| state.members.contains_key(node));
     check_partitions(&state, node, &alive)?;
     let voters = core.metadata.group().voters().voters;
-    let votes = |member: &&crate::metadata::Member| {
-        alive.contains(&member.node) && voters.contains(&member.metadata)
-    };
+    let votes =
+        |member: &&Member| alive.contains(&member.node) && voters.contains(&member.metadata);
     let left = state.members.values().filter(votes).count();
     if left * 2 <= voters.len() {
         return Err(Error::new(

@@ -13,7 +13,7 @@ pub struct RingStatus {
     pub epoch: u64,
     /// Partitions of the cluster.
     pub partitions: u16,
-    /// The replication factor set at bootstrap.
+    /// Replicas of each partition, given enough nodes.
     pub replication_factor: u8,
     /// The members, by their ids.
     pub nodes: Vec<NodeLoad>,

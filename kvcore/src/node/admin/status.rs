@@ -24,9 +24,9 @@ pub struct Status {
     pub version: String,
     /// The epoch of the placement the node knows.
     pub epoch: u64,
-    /// Partitions of the cluster.
+    /// Partitions of the cluster. Splits add to them.
     pub partitions: u16,
-    /// The replication factor set at bootstrap.
+    /// Replicas of each partition, given enough nodes.
     pub replication_factor: u8,
     /// Replicas this node holds.
     pub replicas: usize,
@@ -125,8 +125,8 @@ pub(crate) fn report(core: &Core) -> Report {
         address: core.address.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         epoch: state.epoch().0,
-        partitions: state.config.partitions,
-        replication_factor: state.config.replication_factor,
+        partitions: state.table.layout.count(),
+        replication_factor: state.scaling().replication_factor,
         replicas: replicas.len(),
         leaders: led.len(),
         leaderless: availability::leaderless(core).len(),

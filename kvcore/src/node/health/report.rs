@@ -11,8 +11,9 @@ use crate::engine::{Family, keys};
 use crate::node::context::{Core, Measured, Vitals};
 use crate::node::storage::space::Level;
 use crate::partition::Replica;
+use crate::rpc::convert;
 use crate::rpc::message::{self, reply, request};
-use crate::types::{GroupId, PartitionId, Result};
+use crate::types::{GroupId, NodeId, PartitionId, Result};
 
 /// How often it is looked how large the replicas are.
 const PERIOD: Duration = Duration::from_secs(3);
@@ -27,6 +28,7 @@ impl From<&message::Pong> for Vitals {
             leaders: pong.leaders as usize,
             bytes: pong.bytes,
             room: pong.room,
+            memory_room: pong.memory_room,
             leaderless: pong.leaderless.clone(),
         }
     }
@@ -40,6 +42,7 @@ pub(crate) fn own(core: &Core) -> Vitals {
         leaders: core.host.replicas().iter().filter(|replica| replica.group().leads()).count(),
         bytes: core.sizes.lock().values().map(|measured| measured.bytes).sum(),
         room: core.space.room(),
+        memory_room: core.storage.memory_room(),
         leaderless: leaderless(core),
     }
 }
@@ -58,11 +61,14 @@ fn leaderless(core: &Core) -> Vec<u32> {
 /// have not been measured yet.
 pub(crate) fn led(core: &Core) -> Vec<message::PartitionSize> {
     let sizes = core.sizes.lock().clone();
-    let staging = core.storage.staging();
+    let (state, staging) = (core.state(), core.storage.staging());
     let led = core.host.replicas().into_iter().filter(|replica| replica.group().leads());
     let size = |partition: PartitionId| {
         let measured = sizes.get(&partition).filter(|measured| measured.whole)?;
+        let split = state.scale.splits.get(&partition);
         Some(message::PartitionSize {
+            requests: measured.rate,
+            copied: split.map_or(0, |split| core.host.split_progress(split.id).copied_bytes),
             partition: partition.0.into(),
             bytes: measured.bytes,
             sent: staging.sent(GroupId::Partition(partition)),
@@ -83,9 +89,11 @@ pub(crate) fn ready(core: &Core, heirs: &[u64]) -> Vec<u64> {
 
 /// Runs until it is dropped.
 pub(crate) async fn run(core: Arc<Core>) {
+    let mut last = Instant::now();
     loop {
-        let inner = core.clone();
-        let measured = tokio::task::spawn_blocking(move || measure(&inner)).await;
+        let (inner, passed) =
+            (core.clone(), std::mem::replace(&mut last, Instant::now()).elapsed());
+        let measured = tokio::task::spawn_blocking(move || measure(&inner, passed)).await;
         match measured {
             Ok(Ok(sizes)) => *core.sizes.lock() = sizes,
             // The state is being opened anew, perhaps.
@@ -112,16 +120,26 @@ fn lacks_some(core: &Core) -> bool {
 }
 
 /// Measures the replicas here. Blocks: what the files hold stands in blocks of theirs.
-fn measure(core: &Core) -> Result<BTreeMap<PartitionId, Measured>> {
+fn measure(core: &Core, passed: Duration) -> Result<BTreeMap<PartitionId, Measured>> {
     let engine = core.storage.engine();
-    let replicas = core.host.replicas();
+    let (replicas, before) = (core.host.replicas(), core.sizes.lock().clone());
     let size = |replica: &Arc<Replica>| {
         let (partition, whole) = (replica.partition(), replica.group().votes());
         let range = keys::data_range(GroupId::Partition(partition));
         let bytes = engine.approximate_bytes(Family::Data, range)?;
-        Ok((partition, Measured { bytes, whole }))
+        let requests = replica.requests.load(Ordering::Relaxed);
+        let rate = before.get(&partition).map_or(0, |before| {
+            moving_average(before.rate, requests.saturating_sub(before.requests), passed)
+        });
+        Ok((partition, Measured { bytes, whole, requests, rate }))
     };
     replicas.iter().map(size).collect()
+}
+
+/// A rate per second after `count` more events, with the earlier ones weighted as one period.
+fn moving_average(rate: u64, count: u64, passed: Duration) -> u64 {
+    let earlier = rate as f64 * PERIOD.as_secs_f64();
+    ((earlier + count as f64) / (PERIOD + passed).as_secs_f64()) as u64
 }
 
 /// How long a member may take to say how large its partitions are.
@@ -132,6 +150,11 @@ const SURVEY: Duration = Duration::from_secs(1);
 pub(crate) struct Size {
     pub(crate) bytes: u64,
     pub(crate) sent: u64,
+    /// As in [`message::PartitionSize`].
+    pub(crate) requests: u64,
+    pub(crate) copied: u64,
+    /// The node that has reported it.
+    pub(crate) leader: NodeId,
 }
 
 /// How large the partitions are, as their leaders say that can be reached.
@@ -143,15 +166,26 @@ pub(crate) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
             SURVEY,
         )
     });
-    let mut sizes = led(core);
-    for answer in futures::future::join_all(asked).await {
+    let mut reports = vec![(core.node, led(core))];
+    for (node, answer) in linked.iter().zip(futures::future::join_all(asked).await) {
         if let Ok(reply::Body::Pong(pong)) = answer {
-            sizes.extend(pong.sizes);
+            reports.push((*node, pong.sizes));
         }
     }
-    let size = |told: message::PartitionSize| {
-        let partition = PartitionId(u16::try_from(told.partition).ok()?);
-        Some((partition, Size { bytes: told.bytes, sent: told.sent }))
-    };
-    sizes.into_iter().filter_map(size).collect()
+    let mut sizes = BTreeMap::new();
+    for (leader, led) in reports {
+        for message::PartitionSize { partition, bytes, sent, requests, copied } in led {
+            let size = Size { bytes, sent, requests, copied, leader };
+            sizes.insert(convert::partition_id(partition), size);
+        }
+    }
+    sizes
+}
+
+/// How each reachable member was when it was last asked, and how this node is now.
+pub(crate) fn vitals(core: &Core) -> BTreeMap<NodeId, Vitals> {
+    let (reachable, mut vitals) = (core.reachable(), core.vitals.lock().clone());
+    vitals.retain(|node, _| reachable.contains(node));
+    vitals.insert(core.node, own(core));
+    vitals
 }

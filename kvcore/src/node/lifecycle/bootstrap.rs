@@ -268,6 +268,9 @@ pub(crate) async fn found(core: &Core, config: ClusterConfig, level: FeatureLeve
     };
     let change = match level {
         0 => Change::Found { cluster: core.cluster, config, founder },
+        level::SCALING.. if core.config.founding.partitions.is_none() => {
+            Change::FoundSplitting { cluster: core.cluster, config, founder, level }
+        }
         _ => Change::FoundAt { cluster: core.cluster, config, founder, level },
     };
     while !core.state().founded() {

@@ -141,14 +141,15 @@ pub(crate) async fn started(
             return Err(removal::refusal(core));
         }
         if state.founded() {
-            core.config.founding.agrees_with(core.config.data_dir.is_some(), &state.config)?;
+            state.check_settings(&core.config.founding, core.config.data_dir.is_some())?;
         }
         let member = state.founded() && state.members.contains_key(&core.node);
         let settled = state.table.iter().filter(|(partition, placed)| {
             // One on its way may take long, and others serve until it is here. A damaged one is none to
-            // wait for either.
+            // wait for either, nor a child that may have to be copied first.
             let placed = placed.replica_on(core.node).map(|replica| replica.id);
             placed.is_some()
+                && state.split_creating(*partition).is_none()
                 && placed == state.hosted(*partition, core.node)
                 && placed != core.host.damage().of(*partition)
         });

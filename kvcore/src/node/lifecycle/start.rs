@@ -26,7 +26,7 @@ use crate::node::context::{Core, Departure};
 use crate::node::health::{check_quorum, disk_monitor, failover, liveness, report};
 use crate::node::host::Host;
 use crate::node::rebalance::{catch_up, executor, scheduler};
-use crate::node::replicas::{log_compaction, quiescence, reconciler, scrub};
+use crate::node::replicas::{log_compaction, quiescence, reconciler, scrub, splitter};
 use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::transactions::resolver;
@@ -126,6 +126,7 @@ impl Node {
         tasks.spawn(liveness::run(core.clone()).boxed());
         tasks.spawn(executor::run(core.clone()).boxed());
         tasks.spawn(scheduler::run(core.clone()).boxed());
+        tasks.spawn(splitter::run(core.clone()).boxed());
         tasks.spawn(failover::run(core.clone()).boxed());
         tasks.spawn(quiescence::run(core.clone()).boxed());
         tasks.spawn(check_quorum::run(core.clone()).boxed());
@@ -165,7 +166,7 @@ impl Node {
         &self.core.address
     }
 
-    /// How many partitions its cluster has.
+    /// How many root partitions its cluster has.
     pub fn partitions(&self) -> u16 {
         self.core.state().config.partitions
     }

@@ -61,6 +61,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("leaders", count(status.leaders), "Partitions that this node leads."),
         ("leader_changes_total", Some(core.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
         ("moves", count(status.moves), "Replica moves in progress in the cluster."),
+        ("splits", count(state.scale.splits.len()), "Partition splits in progress in the cluster."),
         ("transactions_prepared", count(core.host.replicas().iter().map(|replica| replica.prepared_transactions()).sum()), "Transactions that hold locks, summed over this node's replicas."),
         ("transaction_lock_waits_total", Some(core.outbox.contended.load(Ordering::Relaxed)), "Times that a commit coordinated here waited for other transactions."),
         ("transaction_recoveries_total", Some(core.outbox.recoveries.load(Ordering::Relaxed)), "Times that a leader here acted on a transaction that was unfinished for 250 ms."),

@@ -2,8 +2,11 @@
 //!
 //! - `restore` creates the data directory of a new cluster's first node from a backup.
 //! - `survivor` reads the replicas of a stopped node, and replays their logs in memory. `readable` skips corrupt keys.
-//! - `salvage` chooses among those of several nodes, reports what may be missing, and writes a backup.
+//! - `salvage` chooses among those of several nodes, reports what may be missing, and writes a backup. `leaves` says
+//!   which partitions there are.
 
+#[cfg(feature = "rocksdb")]
+mod leaves;
 #[cfg(feature = "rocksdb")]
 mod readable;
 pub(super) mod restore;

@@ -26,6 +26,7 @@ struct Plan {
     config: ClusterConfig,
     revision: Revision,
     policy: Policy,
+    auto_split: bool,
 }
 
 /// Restores a backup into a directory without distkv data. An error from `proceed` ends it. On failure it removes what it
@@ -111,7 +112,7 @@ impl Plan {
             policy = policy.changed(change.clone(), crate::types::access::secret()?)?;
         }
         let revision = header.restored_revision(options.revision_floor, seam.clock.wall_ms())?;
-        Ok(Plan { config, revision, policy })
+        Ok(Plan { config, revision, policy, auto_split: header.auto_split })
     }
 
     fn write(
@@ -145,7 +146,7 @@ impl Plan {
         batch.put(
             Family::Meta,
             keys::state(GroupId::Metadata),
-            State::unfounded(self.policy).encode()?,
+            State::unfounded(self.policy, self.auto_split).encode()?,
         );
         importer.write(&batch)?;
         engine.flush()?;

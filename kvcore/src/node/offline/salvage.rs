@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::leaves;
 use super::readable::readable_part;
 use super::survivor::{Survivor, tolerate};
 use crate::backup::{BackupInfo, Destination, Header, Progress, Writer};
@@ -17,7 +18,7 @@ use crate::node::storage::directory::TLS_REQUIRED;
 use crate::partition::{self, Export, Summary};
 use crate::types::config::ClusterConfig;
 use crate::types::transaction::AttemptId;
-use crate::types::{Error, GroupId, Kind, PartitionId, Result};
+use crate::types::{Error, GroupId, Kind, Layout, PartitionId, Result, limits};
 
 /// How much of a group has survived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -105,12 +106,22 @@ impl Salvage {
         let read = |view: Arc<dyn View>| Ok((metadata::stored(view.as_ref())?, 0));
         let state: State =
             report.choose(&survivors, GroupId::Metadata, &read, None)?.unwrap_or_default();
-        let settings =
-            if state.founded() { state.config.clone() } else { report.guess_settings(&survivors) };
+        let settings = if state.founded() {
+            state.current_config()
+        } else {
+            report.guess_settings(&survivors)
+        };
         report.cluster = first.map_or(state.cluster, |first| first.0).to_string();
 
         let (mut exports, mut summaries) = (Vec::new(), Vec::new());
-        for id in (0..settings.partitions).map(PartitionId) {
+        let known = if state.founded() {
+            state.table.layout.clone()
+        } else {
+            Layout::new(settings.partitions)
+        };
+        let (layout, surviving) =
+            (leaves::layout(known, &survivors), leaves::surviving(&survivors));
+        let choose = |report: &mut SalvageReport, id: PartitionId| {
             let read = |view: Arc<dyn View>| {
                 let (keys, export) =
                     (partition::audit(view.as_ref(), id)?.keys, Export::stopped(id, view)?);
@@ -126,9 +137,19 @@ impl Salvage {
                 }
                 Ok(((export.summary()?, export), keys))
             };
-            if let Some((summary, export)) =
-                report.choose(&survivors, GroupId::Partition(id), &read, Some(&partial))?
-            {
+            report.choose(&survivors, GroupId::Partition(id), &read, Some(&partial))
+        };
+        for leaf in layout.leaves() {
+            let mut found = choose(&mut report, leaf)?;
+            // A survivor that had not finished the split has the leaf's keys in an ancestor.
+            for ancestor in layout.ancestry(leaf).skip(1).filter(|it| surviving.contains(it)) {
+                if found.is_none()
+                    && let Some((summary, export)) = report.instead(&choose, ancestor)?
+                {
+                    found = Some((summary, export.restricted(layout.tokens(leaf))));
+                }
+            }
+            if let Some((summary, export)) = found {
                 summaries.push(summary);
                 exports.push(export);
             }
@@ -150,6 +171,7 @@ impl Salvage {
             settings,
             revision: summaries.iter().map(|summary| summary.revision).max().unwrap_or(0),
             salvaged: true,
+            auto_split: state.scaling().auto_split,
             tls: dirs.iter().any(|dir| dir.join(TLS_REQUIRED).exists()),
             access: state.policy.changes(),
         };
@@ -174,14 +196,13 @@ impl Salvage {
     ) -> Result<BackupInfo> {
         let mut writer = Writer::open(destination)?;
         writer.begin(self.header.clone())?;
-        for export in &self.exports {
+        let (all, roots) = (self.exports.len() as u64, u64::from(self.header.settings.partitions));
+        for (done, export) in (0..).zip(&self.exports) {
             let mut start = Some(bytes::Bytes::new());
             while let Some(key) = start {
                 let (block, next) = export.block(&key)?;
                 writer.block(&block)?;
-                progress(
-                    writer.progress(u64::from(export.partition().0) + u64::from(next.is_none())),
-                );
+                progress(writer.progress((done + u64::from(next.is_none())) * roots / all));
                 start = next;
             }
         }
@@ -254,13 +275,30 @@ impl SalvageReport {
         Ok(found)
     }
 
+    /// Chooses an ancestor in place of the missing leaf that was added last.
+    fn instead<T>(
+        &mut self,
+        choose: &dyn Fn(&mut SalvageReport, PartitionId) -> Result<Option<T>>,
+        ancestor: PartitionId,
+    ) -> Result<Option<T>> {
+        let found = choose(self, ancestor)?;
+        let used = self.groups.pop().filter(|_| found.is_some());
+        if let (Some(used), Some(leaf)) = (used, self.groups.last_mut()) {
+            self.findings
+                .push(format!("{} is taken from {} before its split", leaf.group, used.group));
+            let survival = match used.survival {
+                Survival::Complete => Survival::MayLackWrites,
+                other => other,
+            };
+            *leaf = SalvagedGroup { group: leaf.group.clone(), survival, ..used };
+        }
+        Ok(found)
+    }
+
     fn guess_settings(&mut self, survivors: &[Survivor]) -> ClusterConfig {
-        let partitions =
-            survivors.iter().flat_map(|it| &it.tags).filter_map(|tag| match tag.group {
-                GroupId::Partition(id) => Some((id.0 + 1).next_power_of_two()),
-                GroupId::Metadata => None,
-            });
-        let partitions = partitions.max().unwrap_or(1);
+        // More roots than there were make every surviving partition a root, so none is left out.
+        let highest = leaves::surviving(survivors).last().map_or(0, |id| id.0);
+        let partitions = (highest + 1).next_power_of_two().min(limits::PARTITIONS);
         self.findings.push(format!(
             "the metadata has no cluster settings, so the partition count is assumed to be {partitions}"
         ));
@@ -276,9 +314,8 @@ impl SalvageReport {
         commits: &BTreeSet<AttemptId>,
     ) -> Result<()> {
         let complete = |id: PartitionId| {
-            self.groups
-                .get(usize::from(id.0) + 1)
-                .is_some_and(|it| it.survival == Survival::Complete)
+            let name = GroupId::Partition(id).to_string();
+            self.groups.iter().any(|it| it.group == name && it.survival == Survival::Complete)
         };
         let mut doubts = Vec::new();
         for attempt in &own.prepared {

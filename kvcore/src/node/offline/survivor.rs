@@ -10,7 +10,7 @@ use crate::node::storage::directory::{Directory, LOG, SNAPSHOTS, STATE};
 use crate::node::storage::identity::Identity;
 use crate::raft::offline;
 use crate::raft::verify::{self, Interrupted};
-use crate::types::{ClusterId, Error, GroupId, Kind, Result};
+use crate::types::{ClusterId, Error, GroupId, Kind, PartitionId, Result};
 use crate::wal::{self, Position, Tag};
 use crate::{metadata, partition};
 
@@ -21,6 +21,8 @@ pub(super) struct Survivor {
     pub(super) cluster: Option<ClusterId>,
     /// The replicas of which it has a log or a state.
     pub(super) tags: BTreeSet<Tag>,
+    /// The partitions of which it has applied entries.
+    pub(super) stored: Vec<PartitionId>,
     state: Arc<dyn View>,
     wal: Option<wal::Inspection>,
     interrupted: Vec<Interrupted>,
@@ -76,10 +78,16 @@ impl Survivor {
             BTreeSet::from_iter(wal.iter().flat_map(|wal| &wal.groups).map(|log| log.tag));
         let state = RocksEngine::open_read_only(&path.join(STATE)).map(|engine| engine.view());
         let state = tolerate(state, path, findings)?.map_or_else(empty, Ok)?;
+        let mut partitions = Vec::new();
         for (group, _) in
             tolerate(keys::replicas(state.as_ref()), path, findings)?.unwrap_or_default()
         {
             let stored = tolerate(verify::stored(state.as_ref(), group), path, findings)?.flatten();
+            if let (GroupId::Partition(id), Some(_)) =
+                (group, stored.as_ref().and_then(|it| it.applied))
+            {
+                partitions.push(id);
+            }
             tags.extend(stored.map(|stored| Tag { group, replica: stored.replica }));
         }
         let mut interrupted = Vec::new();
@@ -92,6 +100,7 @@ impl Survivor {
             path: path.to_owned(),
             cluster: identity.and_then(|identity| identity.place).map(|place| place.cluster),
             tags,
+            stored: partitions,
             state,
             wal,
             interrupted,

@@ -1,8 +1,10 @@
-//! Moves of replicas between nodes.
+//! Moves of replicas between nodes, and the choice of splits.
 //!
 //! - `plan` computes the target placement and the steps to it.
 //! - `scheduler` starts moves on the metadata leader, within the limits of `capacity`.
 //! - `executor` runs each move on its partition's leader.
+//! - `skew` adds the exchanges that uneven bytes and request rates call for.
+//! - `split_policy` chooses the splits that the scheduler starts.
 //! - `catch_up` abandons moves whose target does not catch up.
 //! - `metadata_voters` chooses the voters of the metadata group.
 
@@ -12,3 +14,5 @@ pub(super) mod executor;
 pub(super) mod metadata_voters;
 pub(super) mod plan;
 pub(super) mod scheduler;
+pub(super) mod skew;
+pub(super) mod split_policy;

@@ -10,6 +10,8 @@ use crate::types::{Error, NodeId, PartitionId, Result};
 
 /// A target, and the way to it.
 pub(crate) struct Proposal {
+    /// The leaves, in the order of the other fields.
+    pub(crate) partitions: Vec<PartitionId>,
     /// The nodes that hold each partition, with the moves that have begun counted as done.
     pub(crate) current: Vec<Vec<NodeId>>,
     /// Where they should be.
@@ -27,19 +29,22 @@ impl Proposal {
     /// What should be if these were the members that are to hold replicas. A group of `copies` or fewer is
     /// not made smaller: what a dead node holds is replaced, or kept.
     pub(crate) fn with(state: &State, members: &[Weighted], copies: usize) -> Proposal {
-        let partitions = state.table.iter().map(|(partition, _)| partition);
+        let partitions = Vec::from_iter(state.table.iter().map(|(partition, _)| partition));
         let nodes = |partition: PartitionId| {
             state.destined(partition).iter().map(|replica| replica.node).collect()
         };
-        let current: Vec<Vec<NodeId>> = partitions.map(nodes).collect();
+        let current: Vec<Vec<NodeId>> = partitions.iter().copied().map(nodes).collect();
         let preferred: Vec<Option<NodeId>> =
             state.table.iter().map(|(_, assignment)| assignment.preferred).collect();
-        let config = &state.config;
-        let goal = target(&current, &preferred, members, config.replication_factor, config.vnodes);
+        let factor = state.scaling().replication_factor;
+        let goal = target(&current, &preferred, members, factor, state.config.vnodes);
         let mut held: BTreeMap<PartitionId, usize> =
-            (0..=u16::MAX).map(PartitionId).zip(current.iter().map(Vec::len)).collect();
+            partitions.iter().copied().zip(current.iter().map(Vec::len)).collect();
         let mut steps = plan(&current, &goal);
-        steps.retain(|step| {
+        steps.retain_mut(|step| {
+            // The plan numbers partitions by their position.
+            let Some(id) = partitions.get(usize::from(step.partition.0)) else { return false };
+            step.partition = *id;
             let Some(held) = held.get_mut(&step.partition) else { return false };
             match (step.add, step.remove) {
                 (None, Some(_)) if *held <= copies => return false,
@@ -49,14 +54,15 @@ impl Proposal {
             }
             true
         });
-        Proposal { current, goal, steps }
+        Proposal { partitions, current, goal, steps }
     }
 
     /// The nodes that would hold each partition once all steps are done.
     pub(crate) fn after(&self) -> Vec<Vec<NodeId>> {
         let mut after = self.current.clone();
+        let positions = BTreeMap::from_iter(self.partitions.iter().copied().zip(0usize..));
         for step in &self.steps {
-            if let Some(nodes) = after.get_mut(usize::from(step.partition.0)) {
+            if let Some(nodes) = positions.get(&step.partition).and_then(|at| after.get_mut(*at)) {
                 nodes.retain(|node| Some(*node) != step.remove);
                 nodes.extend(step.add);
             }

@@ -1,7 +1,7 @@
 //! Schedules rebalancing. Active only on the metadata leader.
 //!
 //! The difference between the current and the target placement becomes moves, a bounded number at a
-//! time. Each is committed here and executed by its partition's leader. The scheduler also updates
+//! time. Each is committed here and executed by its partition's leader. The scheduler also begins splits, updates
 //! the metadata group's membership, marks members dead after the dead-node timeout, and removes
 //! leaving members once they hold no replicas.
 
@@ -12,13 +12,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::capacity::Berths;
-use super::metadata_voters;
 use super::plan::{Proposal, arrives, deaths, decides, propose};
+use super::{metadata_voters, skew, split_policy};
 use crate::metadata::{Change, State};
 use crate::node::context::Core;
 use crate::node::health::report;
-use crate::node::health::report::sizes;
-use crate::types::{Epoch, NodeId, PartitionId, Result};
+use crate::node::health::report::{Size, sizes};
+use crate::raft::blocking;
+use crate::types::{Epoch, NodeId, PartitionId, Result, level};
 
 /// How often the rebalancer looks when nothing changes.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -30,6 +31,11 @@ const ABORT: Duration = Duration::from_secs(10);
 const BACKOFF: Duration = Duration::from_secs(30);
 /// How long it is remembered how large the partitions are.
 const SIZES: Duration = Duration::from_secs(5);
+/// How often bytes and request rates are compared, and in how many comparisons in a row they must be uneven.
+const SKEW: Duration = Duration::from_secs(5);
+const SKEWED: u32 = 3;
+/// How often it is logged that a split waits for space.
+const REMINDER: Duration = Duration::from_secs(600);
 
 /// Runs until it is dropped.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -57,7 +63,13 @@ struct Rebalancer {
     full: BTreeMap<NodeId, Instant>,
     /// Whether it was told that too many went silent at once.
     spared: bool,
-    sizes: Option<(Instant, BTreeMap<PartitionId, u64>)>,
+    sizes: Option<(Instant, BTreeMap<PartitionId, Size>)>,
+    /// When a split of a partition was last seen in progress, while that partition is a leaf.
+    splitting: BTreeMap<PartitionId, Instant>,
+    reminded: Option<Instant>,
+    /// When loads were last compared, and how often in a row the bytes and the request rates were uneven.
+    compared: Option<Instant>,
+    skewed: [u32; 2],
     /// The targets of the moves in flight at the last look.
     targets: BTreeMap<PartitionId, NodeId>,
     /// When a move to a node that is up and has space was last abandoned.
@@ -90,6 +102,66 @@ impl Rebalancer {
         if let Err(error) = self.balance(core).await {
             tracing::debug!(%error, "cannot schedule moves; will retry");
         }
+        if state.level >= level::SCALING
+            && let Err(error) = self.split(core).await.and(self.even_out(core).await)
+        {
+            tracing::debug!(%error, "cannot schedule a split or an exchange; will retry");
+        }
+    }
+
+    /// Begins the splits that are wanted and possible.
+    async fn split(&mut self, core: &Core) -> Result<()> {
+        let state = core.state();
+        self.splitting
+            .retain(|id, seen| state.table.layout.is_leaf(*id) && seen.elapsed() < BACKOFF);
+        self.splitting.extend(state.scale.splits.keys().map(|id| (*id, Instant::now())));
+        if !state.scaling().auto_split && state.scale.requested.is_empty() {
+            return Ok(());
+        }
+        let (sizes, vitals) = (self.sizes(core).await, report::vitals(core));
+        for (partition, reason) in split_policy::wanted(&state, &sizes) {
+            match split_policy::obstacle(&core.state(), partition, sizes.get(&partition), &vitals) {
+                // Its last split was cancelled.
+                None if self.splitting.contains_key(&partition) => {}
+                None => {
+                    core.decide(&Change::BeginSplit { partition }, DECIDE).await?;
+                    tracing::info!(%partition, reason, "splitting a partition");
+                }
+                Some(it) if it.space && self.reminded.is_none_or(|at| at.elapsed() >= REMINDER) => {
+                    self.reminded = Some(Instant::now());
+                    tracing::warn!(%partition, "a split is waiting: {}", it.text);
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes an exchange if bytes or request rates have been uneven for a while, and nothing else is to be done.
+    async fn even_out(&mut self, core: &Core) -> Result<()> {
+        let state = core.state();
+        let calm = self.balanced == Some(state.epoch()) && state.scale.splits.is_empty();
+        if !calm || state.tuning.paused || !self.silent.is_empty() || state.members.len() < 2 {
+            self.skewed = [0; 2];
+            return Ok(());
+        }
+        if self.compared.is_some_and(|at| at.elapsed() < SKEW) {
+            return Ok(());
+        }
+        self.compared = Some(Instant::now());
+        let (sizes, vitals) = (self.sizes(core).await, report::vitals(core));
+        let exchanges = blocking(move || Ok(skew::exchanges(&state, &sizes, &vitals))).await?;
+        for (changes, skewed) in exchanges.iter().zip(&mut self.skewed) {
+            *skewed = if changes.is_empty() { 0 } else { *skewed + 1 };
+            if *skewed >= SKEWED {
+                tracing::info!(?changes, "evening out the load of the nodes");
+                for change in changes {
+                    core.decide(change, DECIDE).await?;
+                }
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Takes members for dead that have been silent for too long, and for alive that are back.
@@ -191,7 +263,7 @@ impl Rebalancer {
 
     async fn begin(&mut self, core: &Core, state: &State, proposal: &Proposal) -> Result<()> {
         let reachable = core.reachable();
-        let sizes = self.sizes(core).await;
+        let sizes = self.sizes(core).await.into_iter().map(|(id, size)| (id, size.bytes)).collect();
         // Like a full node, so that a missing replica goes elsewhere.
         self.abandoned.retain(|_, since| since.elapsed() < BACKOFF);
         let mut rooms = rooms(core);
@@ -201,6 +273,7 @@ impl Rebalancer {
         for step in &proposal.steps {
             let partition = step.partition;
             let blocked = begun.contains(&partition)
+                || state.is_splitting(partition)
                 || !decides(state, partition, &reachable)
                 || !arrives(state, partition, Some(step), &reachable);
             if blocked {
@@ -222,22 +295,17 @@ impl Rebalancer {
     }
 
     /// How large each partition is, as of not long ago, as far as anybody knows.
-    async fn sizes(&mut self, core: &Core) -> BTreeMap<PartitionId, u64> {
-        let all = usize::from(core.state().config.partitions);
-        match &self.sizes {
-            Some((when, known))
-                if when.elapsed() < if known.len() < all { PERIOD } else { SIZES } =>
-            {
-                known.clone()
-            }
-            _ => {
-                let told = sizes(core).await;
-                let known: BTreeMap<_, _> =
-                    told.into_iter().map(|(partition, size)| (partition, size.bytes)).collect();
-                self.sizes = Some((Instant::now(), known.clone()));
-                known
-            }
-        }
+    async fn sizes(&mut self, core: &Core) -> BTreeMap<PartitionId, Size> {
+        let state = core.state();
+        let fresh = self.sizes.take().filter(|(when, known)| {
+            let complete = state.table.layout.leaves().all(|leaf| known.contains_key(&leaf));
+            when.elapsed() < if complete { SIZES } else { PERIOD }
+        });
+        let fresh = match fresh {
+            Some(fresh) => fresh,
+            None => (Instant::now(), sizes(core).await),
+        };
+        self.sizes.insert(fresh).1.clone()
     }
 }
 
@@ -246,10 +314,7 @@ const FULL: Option<u64> = Some(0);
 
 /// The room on the disks of the members that can be reached.
 fn rooms(core: &Core) -> BTreeMap<NodeId, Option<u64>> {
-    let reachable = core.reachable();
-    let mut vitals = core.vitals.lock().clone();
-    vitals.insert(core.node, report::own(core));
-    let known = vitals.into_iter().filter(|(node, _)| reachable.contains(node));
+    let known = report::vitals(core).into_iter();
     known.map(|(node, vitals)| (node, if vitals.full { FULL } else { vitals.room })).collect()
 }
 

@@ -5,8 +5,11 @@
 //! - `log_compaction` keeps the logs within their budget.
 //! - `quiescence` suspends heartbeats and timers in idle groups.
 //! - `scrub` reads all stored data slowly, to find corruption.
+//! - `splitter` drives the splits of replicas, and `split_copy` builds their children.
 
 pub(super) mod log_compaction;
 pub(super) mod quiescence;
 pub(super) mod reconciler;
 pub(super) mod scrub;
+mod split_copy;
+pub(super) mod splitter;

@@ -23,8 +23,10 @@ pub(crate) async fn run(core: Arc<Core>) {
     tokio::time::sleep(config.interval.min(FIRST_PASS)).await;
     loop {
         // A random start, so that interrupted passes still cover all partitions in time.
-        let (count, first) = (core.state().config.partitions, core.seam.entropy.next_u64() as u16);
-        for partition in (0..count).map(|step| PartitionId(first.wrapping_add(step) % count)) {
+        let mut partitions = Vec::from_iter(core.state().table.layout.leaves());
+        let first = core.seam.entropy.next_u64() as usize % partitions.len().max(1);
+        partitions.rotate_left(first);
+        for partition in partitions {
             if let Err(error) = scrub(&core, partition).await {
                 report(&core, partition, &error);
             }
@@ -66,7 +68,8 @@ async fn scrub(core: &Core, partition: PartitionId) -> Result<()> {
     Ok(())
 }
 
-fn report(core: &Core, partition: PartitionId, error: &Error) {
+/// Acts on an error that a background read has met.
+pub(super) fn report(core: &Core, partition: PartitionId, error: &Error) {
     let Some(replica) = core.host.replica(partition) else { return };
     if error.kind() != Kind::Corruption && !error.is_unreadable() {
         return tracing::debug!(%partition, %error, "the scrub skipped a replica");

@@ -57,6 +57,8 @@ fn describe(request: &Body) -> String {
                 format!("Transfer {{ partition: {}, node: {} }}", to.partition, NodeId(to.node))
             }
             Some(Action::Tune(tune)) => format!("{tune:?}"),
+            Some(Action::Rescale(rescale)) => format!("{rescale:?}"),
+            Some(Action::Split(split)) => format!("{split:?}"),
             None => "unknown".into(),
         },
         Body::ChangeAccess(change) => match parse(&change.json) {
@@ -92,7 +94,8 @@ pub(super) fn operation(request: &Body) -> &'static str {
             Some(Action::Leave(_)) => "leave",
             Some(Action::Remove(_)) => "remove",
             Some(Action::Transfer(_)) => "transfer",
-            Some(Action::Tune(_)) => "tune",
+            Some(Action::Tune(_) | Action::Rescale(_)) => "tune",
+            Some(Action::Split(_)) => "split",
             None => "admin",
         },
         Body::ChangeAccess(_) => "change_access",

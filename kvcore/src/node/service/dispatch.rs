@@ -25,15 +25,14 @@ use crate::node::admin::{access, checks, upgrade};
 use crate::node::context::{Core, Departure};
 use crate::node::health::report;
 use crate::node::metrics::{InFlight, Metrics};
-use crate::node::replicas::quiescence;
-use crate::placement::Assignment;
+use crate::node::replicas::{quiescence, splitter};
 use crate::raft::blocking;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Answer, Caller, Handler, Monitored, Origin, convert};
 use crate::types::access::Principal;
 use crate::types::level;
 use crate::types::log_limit::LogLimit;
-use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Result};
+use crate::types::{Budget, ClusterId, Error, Kind, NodeId, PartitionId, Result, Token};
 
 /// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
 pub(crate) struct Handlers {
@@ -180,9 +179,11 @@ impl Handlers {
                 Box::pin(async move { backup::serve(&core, asked, timeout).await.map(Into::into) })
             }
             request::Body::Route(_) => now(reply::Body::Routes(routes(&core)?)),
-            request::Body::Describe(asked) => Box::pin(async move {
-                admin::describe(&core, asked.ring).await.map(reply::Body::Described)
-            }),
+            request::Body::Describe(asked) => {
+                Box::pin(
+                    async move { admin::describe(&core, asked).await.map(reply::Body::Described) },
+                )
+            }
             request::Body::Plan(asked) => {
                 Box::pin(async move { admin::plan(&core, asked).await.map(reply::Body::Planned) })
             }
@@ -353,6 +354,8 @@ fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
         leaders: count(own.leaders),
         bytes: own.bytes,
         room: own.room,
+        memory_room: own.memory_room,
+        splits: splitter::progress(core),
         removed: caller.node.is_some_and(|node| core.state().removed.contains(&node)),
         sizes: if ping.sizes { report::led(core) } else { Vec::new() },
         ready: report::ready(core, &ping.heirs),
@@ -389,25 +392,29 @@ fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller)
 
 fn routes(core: &Core) -> Result<message::Routes> {
     let state = core.state();
-    let leaders = state.table.iter().map(|(partition, assignment)| {
-        let known = match core.host.replica(partition) {
+    let layout = state.layout()?;
+    let route = |partition: PartitionId| {
+        let placed = state.table.assignment(partition);
+        let leader = match core.host.replica(partition) {
             Some(replica) => replica.group().leader().map(|(_, node)| node),
-            None => assignment.preferred,
+            None => placed.and_then(|placed| placed.preferred),
         };
-        known.map_or(0, |node| node.0)
-    });
+        let holders = placed.iter().flat_map(|placed| &placed.replicas).map(|it| it.node.0);
+        let (leader, holders) = (leader.map_or(0, |node| node.0), holders.collect());
+        message::Leaf { partition: partition.0.into(), leader, holders }
+    };
+    let roots = (0..layout.roots()).map(|root| route(layout.descend(PartitionId(root), Token(0))));
+    let (leaders, holders) =
+        roots.map(|it| (it.leader, message::Holders { nodes: it.holders })).unzip();
     Ok(message::Routes {
         epoch: state.epoch().0,
-        partitions: u32::from(state.partitions()?),
-        leaders: leaders.collect(),
+        partitions: layout.roots().into(),
+        leaders,
         members: members(core),
         cluster: convert::cluster_bytes(Some(core.cluster)),
-        holders: state.table.iter().map(|(_, assignment)| holders(assignment)).collect(),
+        holders,
+        leaves: layout.leaves().filter(|leaf| leaf.0 >= layout.roots()).map(route).collect(),
     })
-}
-
-fn holders(assignment: &Assignment) -> message::Holders {
-    message::Holders { nodes: assignment.replicas.iter().map(|replica| replica.node.0).collect() }
 }
 
 #[cfg(test)]

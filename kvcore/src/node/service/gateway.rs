@@ -427,7 +427,7 @@ impl rpc::Front for Front {
     }
 
     fn status(&self, call: Call) -> Reply<message::GetStatusResponse> {
-        let answer = self.ask(message::Describe { ring: false }.into(), call);
+        let answer = self.ask(message::Describe::default().into(), call);
         async move {
             let described = message::Described::try_from(answer.await?)?;
             parse(&described.json).map(typed_status::response)

@@ -56,7 +56,7 @@ pub(super) async fn admit(
             .map_err(out_of_range)?,
         vnodes: join.vnodes,
     };
-    demands.agrees_with(join.durable, &state.config)?;
+    state.check_settings(&demands, join.durable)?;
     let replaces = predecessor(core, node, &join.address).await?;
     let member = NewMember {
         node,

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::reads::read;
 use super::transactions::requests::{require_level, transact};
-use super::{backup, coordination, read_batch};
+use super::{backup, coordination, fan_out, read_batch};
 use crate::node::context::Core;
 use crate::partition::Replica;
 use crate::placement::Assignment;
@@ -18,8 +19,8 @@ use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::types::transaction::{Access, Part};
 use crate::types::{
-    Command, Consistency, Error, Freshness, Kind, Limits, Mutation, NodeId, PartitionId, Result,
-    Room, Token, level, limits,
+    Command, Consistency, Error, Freshness, Kind, Layout, Limits, Mutation, NodeId, PartitionId,
+    Result, Room, Token, level, limits,
 };
 
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
@@ -51,6 +52,15 @@ pub(crate) fn weight(execute: &message::Execute) -> usize {
         Some(execute::Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),
         Some(execute::Operation::Restore(restore)) => convert::sent_bytes(restore),
         _ => 0,
+    }
+}
+
+/// What a request counts for in its partition's request rate.
+fn operations(execute: &message::Execute) -> u64 {
+    match &execute.operation {
+        Some(execute::Operation::Batch(batch)) => batch.changes.len() as u64,
+        Some(execute::Operation::GetMany(many)) => many.keys.len() as u64,
+        _ => 1,
     }
 }
 
@@ -88,10 +98,10 @@ fn freshness(execute: &message::Execute) -> Result<Option<Freshness>> {
 /// The partition that an operation is about, whose keys and values keep to the limits.
 fn partition_of(
     limits: &Limits,
-    partitions: u16,
+    layout: &Layout,
     execute: &message::Execute,
 ) -> Result<PartitionId> {
-    let of = |key: &[u8]| Token::of(key).partition(partitions);
+    let of = |key: &[u8]| layout.leaf_of(key);
     match &execute.operation {
         Some(execute::Operation::Get(get)) => {
             limits.check_key(&get.key)?;
@@ -110,21 +120,19 @@ fn partition_of(
             let changes: Vec<_> = batch.changes.iter().cloned().map(Into::into).collect();
             limits.check_changes(&changes)?;
             let keys = batch.changes.iter().map(|change| change.key.as_ref());
-            named(partitions, batch.partition, keys)
+            named(layout, batch.partition, keys)
         }
         Some(execute::Operation::GetMany(many)) => {
             limits.check_keys(&many.keys)?;
-            named(partitions, many.partition, many.keys.iter().map(AsRef::as_ref))
+            named(layout, many.partition, many.keys.iter().map(AsRef::as_ref))
         }
-        Some(execute::Operation::Scan(scan)) => {
-            named(partitions, scan.partition, std::iter::empty())
-        }
+        Some(execute::Operation::Scan(scan)) => named(layout, scan.partition, std::iter::empty()),
         Some(execute::Operation::Increment(increment)) => {
             limits.check_key(&increment.key)?;
             Ok(of(&increment.key))
         }
         Some(execute::Operation::Coordinate(coordinate)) => {
-            coordination::partition_of(limits, partitions, coordinate)
+            coordination::partition_of(limits, layout, coordinate)
         }
         Some(execute::Operation::Commit(commit) | execute::Operation::CommitExpiring(commit)) => {
             let part = convert::part_of(commit)?;
@@ -135,18 +143,18 @@ fn partition_of(
                     "the commit has no checks and no writes",
                 ));
             }
-            Ok(part.home(partitions))
+            Ok(part.home(layout))
         }
         Some(execute::Operation::Reserve(reserve)) => {
             let part = convert::part_of(convert::required(reserve.commit.as_ref(), "commit")?)?;
             limits.check_transaction(&part)?;
-            named(partitions, reserve.partition, keys(&part))
+            named(layout, reserve.partition, keys(&part))
         }
         Some(execute::Operation::Participate(step)) => {
-            named(partitions, step.partition, std::iter::empty())
+            named(layout, step.partition, std::iter::empty())
         }
         Some(execute::Operation::Restore(step)) => {
-            named(partitions, step.partition, std::iter::empty())
+            named(layout, step.partition, std::iter::empty())
         }
         Some(execute::Operation::ReadBatch(_)) => {
             Err(Error::internal("a batch of reads has no single partition"))
@@ -160,17 +168,22 @@ fn partition_of(
 
 /// The partition that a request names, if all its keys are of that one.
 pub(super) fn named<'a>(
-    partitions: u16,
+    layout: &Layout,
     partition: u32,
     mut keys: impl Iterator<Item = &'a [u8]>,
 ) -> Result<PartitionId> {
-    let named = u16::try_from(partition).ok().filter(|number| *number < partitions);
-    let named = named.map(PartitionId).ok_or_else(|| {
-        Error::new(Kind::InvalidArgument, "there is no such partition")
-            .with("partition", partition)
-            .with("partitions", partitions)
-    })?;
-    match keys.all(|key| Token::of(key).partition(partitions) == named) {
+    let named = convert::partition_id(partition);
+    if !layout.is_possible(named) {
+        return Err(Error::new(Kind::InvalidArgument, "there is no such partition")
+            .with("partition", partition));
+    }
+    if !layout.knows(named) {
+        // The caller may have heard of a split before this node.
+        return Err(Error::new(Kind::Unavailable, "this node knows no such partition")
+            .with("partition", partition));
+    }
+    let tokens = layout.tokens(named);
+    match keys.all(|key| tokens.contains(&Token::of(key).0)) {
         true => Ok(named),
         false => Err(Error::new(
             Kind::InvalidArgument,
@@ -191,12 +204,30 @@ pub(crate) async fn run(
     if let Some(execute::Operation::ReadBatch(batch)) = execute.operation {
         return Box::pin(read_batch::run(core, batch, room)).await;
     }
+    let layout = core.state().layout()?.clone();
+    let partition = partition_of(&core.config.limits, &layout, &execute)?;
+    if layout.has_split(partition) {
+        return Box::pin(fan_out::run(core, &layout, partition, execute, room, timeout)).await;
+    }
+    at_leaf(core, partition, execute, room, timeout).await
+}
+
+/// As [`run`], for a valid operation that this leaf is to execute.
+pub(super) async fn at_leaf(
+    core: &Core,
+    partition: PartitionId,
+    execute: message::Execute,
+    room: Room,
+    timeout: Duration,
+) -> Result<message::Executed> {
     let begun = Instant::now();
-    let partition = partition_of(&core.config.limits, core.state().partitions()?, &execute)?;
     let freshness = freshness(&execute)?;
     let anywhere = freshness.is_some_and(Freshness::anywhere);
     let replica = core.host.replica(partition);
     if let Some(replica) = replica.as_ref().filter(|replica| serves(replica, anywhere)) {
+        if !anywhere {
+            replica.requests.fetch_add(operations(&execute), Ordering::Relaxed);
+        }
         let done = match freshness {
             Some(freshness) => read(core, replica, &execute, freshness, &room).await,
             None => return write(core, replica, execute, room, timeout).await,
@@ -301,7 +332,7 @@ fn choose(
 async fn write(
     core: &Core,
     replica: &Arc<Replica>,
-    execute: message::Execute,
+    mut execute: message::Execute,
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
@@ -309,6 +340,7 @@ async fn write(
         return Box::pin(backup::restore::serve(core, replica, step, room)).await;
     }
     replica.check_restored()?;
+    fan_out::commit_if_spread(core, replica.partition(), &mut execute);
     // A delete makes room.
     let removes = match &execute.operation {
         Some(

@@ -7,6 +7,7 @@
 //! - `transactions` runs two-phase commit.
 //! - `backup` serves backups and restores.
 //! - `gateway` serves the public gRPC API.
+//! - `fan_out` serves requests that name a partition that has split.
 //! - `typed_status` builds its status messages.
 //! - `response_quota` accounts for the memory of its responses.
 
@@ -15,6 +16,7 @@ mod authorization;
 mod backup;
 pub(super) mod coordination;
 pub(super) mod dispatch;
+mod fan_out;
 pub(super) mod gateway;
 mod join;
 pub(super) mod kv;

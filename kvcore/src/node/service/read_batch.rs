@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use crate::partition::{Readers, Replica};
 use crate::rpc::convert;
 use crate::rpc::message::read_result::Result as Answer;
 use crate::rpc::message::{self, executed};
-use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, Room, Token, limits};
+use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, Room, limits};
 
 /// The memory that a batch may take with its answers, in bytes.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -55,14 +56,16 @@ pub(super) async fn run(
 ) -> Result<message::Executed> {
     let consistency = Consistency::from_number(batch.consistency)?;
     let partitions = partitions(core, &batch)?;
-    let ready = ready(core, &partitions, Freshness { consistency, nearest: batch.nearest }).await;
-    let room = Arc::new(room);
+    let freshness = Freshness { consistency, nearest: batch.nearest };
+    let ready = ready(core, &partitions, freshness).await;
+    let (room, needs_leader) = (Arc::new(room), !freshness.anywhere());
     let mut results = vec![message::ReadResult::default(); partitions.len()];
     let (mut on_disk, mut hits) = (Vec::new(), 0);
     for ((place, partition), result) in partitions.iter().enumerate().zip(&mut results) {
         let Some((replica, how)) = ready.get(partition).filter(|_| has_room(&room)) else {
             continue;
         };
+        replica.requests.fetch_add(needs_leader.into(), Ordering::Relaxed);
         let scan = place.checked_sub(batch.keys.len()).and_then(|at| batch.scans.get(at));
         // A miss costs most of a read, and is repeated on another thread.
         let try_cache = on_disk.len() < MISSES + 2 * hits;
@@ -98,7 +101,7 @@ pub(super) async fn run(
         restoring.for_each(|(_, result)| result.result = None);
     }
     let result = Some(executed::Result::ReadResults(message::ReadResults { results }));
-    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+    Ok(core.executed(result))
 }
 
 /// The partition of each read of a valid batch.
@@ -109,12 +112,13 @@ fn partitions(core: &Core, batch: &message::ReadBatch) -> Result<Vec<PartitionId
             .with("reads", reads)
             .with("limit", limits::READ_BATCH));
     }
-    let count = core.state().partitions()?;
+    let state = core.state();
+    let layout = state.layout()?;
     let keys = batch.keys.iter().map(|key| {
         core.config.limits.check_key(key)?;
-        Ok(Token::of(key).partition(count))
+        Ok(layout.leaf_of(key))
     });
-    let scans = batch.scans.iter().map(|scan| named(count, scan.partition, std::iter::empty()));
+    let scans = batch.scans.iter().map(|scan| named(layout, scan.partition, std::iter::empty()));
     keys.chain(scans).collect()
 }
 

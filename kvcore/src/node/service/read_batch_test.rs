@@ -64,7 +64,9 @@ async fn a_batch_is_answered_in_order_and_within_its_limits() {
     for (batch, kind) in [
         (of_keys(&["a"; limits::READ_BATCH + 1]), Kind::TooLarge),
         (of_keys(&["a", ""]), Kind::InvalidArgument),
-        (message::ReadBatch { scans: vec![scan(2)], ..of_keys(&[]) }, Kind::InvalidArgument),
+        (message::ReadBatch { scans: vec![scan(16_384)], ..of_keys(&[]) }, Kind::InvalidArgument),
+        // A split that this node has not heard of could have created it.
+        (message::ReadBatch { scans: vec![scan(2)], ..of_keys(&[]) }, Kind::Unavailable),
         (message::ReadBatch { consistency: 9, ..of_keys(&["a"]) }, Kind::Unsupported),
     ] {
         assert_eq!(ask(&peer, batch).await.unwrap_err().kind(), kind);

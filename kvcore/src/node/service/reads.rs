@@ -13,7 +13,7 @@ use crate::rpc::message::{self, execute, executed};
 use crate::types::{Consistency, Error, Freshness, Result, Room, limits};
 
 /// The most that the answer to a request for many keys holds, in bytes, but for its first value.
-const VALUES_BYTES: usize = 4 * 1024 * 1024;
+pub(super) const VALUES_BYTES: usize = 4 * 1024 * 1024;
 
 /// Reads, from any replica that can prove to be as fresh as wanted.
 pub(super) async fn read(
@@ -26,7 +26,7 @@ pub(super) async fn read(
     let found = find(core, replica, execute, freshness.consistency, room).await;
     let result = found.map_err(|error| damaged(core, replica, error))?;
     replica.check_restored()?;
-    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result: Some(result) })
+    Ok(core.executed(Some(result)))
 }
 
 async fn find(
@@ -98,7 +98,7 @@ pub(super) fn page(
     message::Page { pairs: pairs.collect(), more, consistency, skipped: skipped as u32 }
 }
 
-fn page_bytes(page: &message::Page) -> usize {
+pub(super) fn page_bytes(page: &message::Page) -> usize {
     page.pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum()
 }
 

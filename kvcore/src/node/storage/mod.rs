@@ -2,6 +2,7 @@
 //!
 //! - `directory` defines the layout and locks the directory.
 //! - `identity` stores the node's id and membership.
+//! - `options` derives the options of the log and the engine.
 //! - `sharing` chooses which of several processes runs the node.
 //! - `space` tracks free disk space and the reserve.
 //! - `corruption` records corrupt replicas.
@@ -12,6 +13,7 @@ pub(super) mod directory;
 pub(super) mod identity;
 #[cfg(feature = "rocksdb")]
 pub(super) mod inspect;
+mod options;
 pub(super) mod sharing;
 pub(super) mod space;
 
@@ -26,6 +28,7 @@ use prometheus::{Histogram, HistogramOpts, exponential_buckets};
 
 use self::directory::{Directory, LOG, LayoutGuard, SNAPSHOTS, STATE};
 use self::identity::Identity;
+use self::options::{open_state, wal_options};
 use crate::engine::{Engine, Family, MemoryEngine, Ranges, keys};
 use crate::raft::{LogStore, MemoryLog, Staging, Weight};
 use crate::types::config::StorageConfig;
@@ -35,11 +38,6 @@ use crate::wal::{self, Tag, Wal};
 
 /// A full log keeps one in so many bytes of a segment free of entries.
 const RESERVED: u64 = 8;
-/// The log keeps its newest entries in memory, up to one in so many bytes of the memory limit.
-const LOG_CACHE: u64 = 8;
-/// What was written lately gathers in tables of one in so many bytes of the memory limit. There are four of them at worst.
-#[cfg(feature = "rocksdb")]
-const TABLE: usize = 8;
 /// A state that fails again so soon after it was opened anew is looked through.
 const AGAIN: Duration = Duration::from_secs(60);
 
@@ -260,6 +258,12 @@ impl Storage {
         }
     }
 
+    /// For a node in memory, the bytes that are free below its limit; else 0.
+    pub(super) fn memory_room(&self) -> u64 {
+        let Logs::Memory { engine, .. } = &*self.logs.read() else { return 0 };
+        self.config.memory_limit.saturating_sub(engine.bytes() as u64)
+    }
+
     /// Disk space taken by the log; `None` in memory.
     pub(super) fn wal_bytes(&self) -> Option<u64> {
         match &*self.logs.read() {
@@ -456,43 +460,6 @@ fn parse_owner(stored: &[u8]) -> Result<ReplicaId> {
             .with("bytes", stored.len())
     })?;
     Ok(ReplicaId(u64::from_le_bytes(bytes)))
-}
-
-fn wal_options(
-    config: &StorageConfig,
-    sequence: &Arc<AtomicU64>,
-    syncs: &Histogram,
-) -> wal::Options {
-    let usual = wal::Options::default();
-    let cache = usize::try_from(config.memory_limit / LOG_CACHE).unwrap_or(usize::MAX);
-    wal::Options {
-        segment_bytes: config.log_segment(),
-        min_segment_bytes: StorageConfig::MIN_LOG_SEGMENT,
-        garbage_bytes: config.log_budget / 2,
-        cache_bytes: usual.cache_bytes.min(cache),
-        sequence: sequence.clone(),
-        sync_seconds: Some(syncs.clone()),
-        ..usual
-    }
-}
-
-#[cfg(feature = "rocksdb")]
-fn open_state(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn Engine>> {
-    use crate::engine::{BufferedEngine, DiskEngine, RocksOptions};
-    let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
-    let table_bytes = memory_limit / TABLE;
-    let options = RocksOptions {
-        memory_limit: memory_limit - 4 * table_bytes,
-        compaction_rate: config.compaction_rate,
-        max_open_files: (crate::types::os::reserved_descriptors() / 2).max(16),
-        ..RocksOptions::default()
-    };
-    Ok(Arc::new(BufferedEngine::new(DiskEngine::open(dir, options)?, table_bytes)?))
-}
-
-#[cfg(not(feature = "rocksdb"))]
-fn open_state(dir: &Path, _: &StorageConfig) -> Result<Arc<dyn Engine>> {
-    Ok(Arc::new(crate::engine::WholeEngine::open(dir)?))
 }
 
 #[cfg(test)]

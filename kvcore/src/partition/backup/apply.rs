@@ -60,7 +60,8 @@ impl Partition {
         match (self.restore.record, step) {
             (Some((id, true)), _) if id == backup => return Ok(Outcome::Found(false)),
             (Some((id, false)), _) if id == backup => {}
-            (None, RestoreStep::Check | RestoreStep::Begin(_)) if self.header.revision == 0 => {}
+            (None, RestoreStep::Check | RestoreStep::Begin(_))
+                if self.header.revision < self.split.step() => {}
             _ => return refused(Kind::Conflict),
         }
         let finished = match *step {
@@ -76,7 +77,8 @@ impl Partition {
                 return Ok(Outcome::Found(true));
             }
             RestoreStep::Begin(revision) => {
-                self.header.revision = self.header.revision.max(revision);
+                let missing = revision.saturating_sub(self.header.revision);
+                self.header.revision += missing.next_multiple_of(self.split.step());
                 false
             }
             RestoreStep::Finish => true,

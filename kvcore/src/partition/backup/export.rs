@@ -1,6 +1,7 @@
 //! Reads a view of a partition as the blocks of a backup. Blocks on the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,11 +14,13 @@ use crate::partition::apply::{Header, split_stored};
 use crate::partition::elapsed::Elapsed;
 use crate::partition::expiry::apply::{self as expiry, Expires};
 use crate::partition::records;
-use crate::partition::transactions::apply::Record as Transaction;
+use crate::partition::split;
+use crate::partition::transactions::apply::{Record as Transaction, revisions};
 use crate::types::expiry::{ELECTIONS, LOCKS};
 use crate::types::transaction::AttemptId;
 use crate::types::{
-    Bug, Change, Error, GroupId, Kind, PartitionId, ReplicaId, Result, Revision, limits, planted,
+    Bug, Change, Error, GroupId, Kind, PartitionId, ReplicaId, Result, Revision, Token, limits,
+    planted,
 };
 
 /// Keys per block at most, which bounds the memory for small ones.
@@ -35,6 +38,8 @@ pub struct Export {
     now: u64,
     /// The running replica that it is of, if any.
     pub(super) replica: Option<ReplicaId>,
+    /// The tokens whose keys are exported.
+    tokens: RangeInclusive<u64>,
 }
 
 /// What the other partitions of a backup must know of a view.
@@ -70,7 +75,7 @@ pub(super) fn restoring() -> Error {
 
 impl Export {
     pub(super) fn new(partition: PartitionId, view: Arc<dyn View>, now: u64) -> Export {
-        Export { partition, view, now, replica: None }
+        Export { partition, view, now, replica: None, tokens: 0..=u64::MAX }
     }
 
     /// For the state of a stopped replica.
@@ -80,6 +85,12 @@ impl Export {
     pub fn stopped(partition: PartitionId, view: Arc<dyn View>) -> Result<Export> {
         let stored = view.get(Family::Meta, &keys::elapsed_time(GroupId::Partition(partition)))?;
         Ok(Export::new(partition, view, records::decode_or_default::<Elapsed>(stored)?.micros))
+    }
+
+    /// The same view, of which only the keys with these tokens are exported.
+    #[must_use]
+    pub fn restricted(self, tokens: RangeInclusive<u64>) -> Export {
+        Export { tokens, ..self }
     }
 
     /// Its partition.
@@ -136,9 +147,10 @@ impl Export {
             && let Transaction::Prepared { first_revision, part, .. } =
                 Transaction::decode(&stored)?
         {
+            let step = split::apply::Record::read(self.view.as_ref(), self.group())?.step();
             part.writes
                 .iter()
-                .zip(first_revision..)
+                .zip(revisions(first_revision, step))
                 .for_each(|(write, revision)| visit(write, revision));
         }
         Ok(())
@@ -188,6 +200,9 @@ impl Export {
         let (mut encoded, mut totals) = (Vec::with_capacity(BLOCK_BYTES), Totals::default());
         for item in &page.items {
             let (key, (revision, value)) = (user_key(&item.key)?, split_stored(&item.value)?);
+            if self.tokens != (0..=u64::MAX) && !self.tokens.contains(&Token::of(&key).0) {
+                continue;
+            }
             let expires = expiries.get(&key).into_iter().flatten().find(|(of, _)| *of == revision);
             let held = || key.starts_with(LOCKS) || key.starts_with(ELECTIONS);
             let ttl_ms = match expires {

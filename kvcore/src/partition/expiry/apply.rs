@@ -18,6 +18,7 @@ use crate::engine::{Batch, Family, View, holds, keys};
 use crate::partition::apply::Partition;
 use crate::partition::elapsed::{Applied, Elapsed, Stamp, deadline};
 use crate::partition::records;
+use crate::partition::transactions::apply::revisions;
 use crate::raft::blocking_in_place;
 use crate::types::coordination::Coordination;
 use crate::types::expiry::{Expiry, LeaseId};
@@ -155,6 +156,8 @@ impl Partition {
             }
             Coordination::Unsubscribe(ref filters) => self.journal.unsubscribe(filters, batch),
             Coordination::Restore(backup, ref step) => self.restore(backup, step, batch),
+            Coordination::Seal(split) => self.decide_split(split, true, batch),
+            Coordination::CancelSplit(split) => self.decide_split(split, false, batch),
         }
     }
 
@@ -184,7 +187,8 @@ impl Partition {
         first_revision: Revision,
         batch: &mut Batch,
     ) -> Result<()> {
-        let writes = part.writes.iter().zip(first_revision..).zip(part.expiries.iter());
+        let revisions = revisions(first_revision, self.split.step());
+        let writes = part.writes.iter().zip(revisions).zip(part.expiries.iter());
         for ((write, revision), expiry) in writes {
             if let (Change::Put { key, .. }, Some(expires)) = (write, self.expires(expiry)) {
                 let current = self.stored(key, batch)?.revision;

@@ -26,7 +26,7 @@ const PAGE: usize = 1024;
 pub(in crate::partition) enum Record<B = Bytes> {
     /// Attempts with a lower index cannot commit here.
     Floor(u64),
-    /// Locks and staged writes. The writes have consecutive revisions.
+    /// Locks and staged writes. The writes have the partition's next revisions.
     Prepared { attempt: AttemptId, first_revision: Revision, part: Part<B> },
     /// The attempt has committed, and this participant may not know yet.
     Committed(AttemptId, PartitionId),
@@ -73,6 +73,14 @@ pub(in crate::partition) fn load(locks: &Locks, view: &dyn View, group: GroupId)
 /// Notes the index of the entry that is being applied.
 pub(in crate::partition) fn begin_entry(locks: &Locks, index: u64) {
     locks.table().applied = index;
+}
+
+/// The revisions of a part's writes.
+pub(in crate::partition) fn revisions(
+    first: Revision,
+    step: Revision,
+) -> impl Iterator<Item = Revision> {
+    (0..).map(move |nth| first + nth * step)
 }
 
 /// What a prepared part locks.
@@ -188,10 +196,10 @@ impl Partition {
         writes: &[Change<&[u8]>],
         batch: &Batch,
     ) -> Result<(Revision, Vec<Written>)> {
-        let first = self.header.revision + 1;
+        let first = self.header.revision + self.split.step();
         let (mut results, mut exists) = (Vec::with_capacity(writes.len()), BTreeMap::new());
         for write in writes {
-            self.header.revision += 1;
+            self.header.revision += self.split.step();
             let earlier = exists.insert(*write.key(), matches!(write, Change::Put { .. }));
             results.push(match (write, earlier) {
                 (Change::Put { .. }, _) => Written::Put { revision: self.header.revision },
@@ -210,7 +218,7 @@ impl Partition {
         first_revision: Revision,
         batch: &mut Batch,
     ) -> Result<()> {
-        for (write, revision) in writes.iter().zip(first_revision..) {
+        for (write, revision) in writes.iter().zip(revisions(first_revision, self.split.step())) {
             match write {
                 Change::Put { key, value } => self.store(key, value, revision, batch),
                 // Deleting an absent key is no change for a watch.

@@ -188,6 +188,11 @@ impl Locks {
         self.0.prepared.load(Ordering::SeqCst)
     }
 
+    /// Whether a transaction holds locks, counting the releases of the batch under construction.
+    pub(in crate::partition) fn any_held(&self) -> bool {
+        self.table().weight > 0
+    }
+
     /// Whether no further transaction may prepare.
     pub(in crate::partition) fn is_full(&self) -> bool {
         self.table().weight >= limits::PREPARED_BYTES

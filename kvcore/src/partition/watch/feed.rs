@@ -72,6 +72,11 @@ impl Feed {
         self.0.lock()
     }
 
+    /// Answers all waiting polls, without changes.
+    pub(in crate::partition) fn end_polls(&self) {
+        self.lock().end_polls();
+    }
+
     /// Replaces everything by what was loaded.
     pub(super) fn replace(&self, subscriptions: Subscriptions, header: Header) {
         let mut shared = self.lock();

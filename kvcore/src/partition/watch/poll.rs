@@ -189,6 +189,8 @@ impl Replica {
         let registered = loop {
             let (position, recent) = {
                 let mut shared = self.feed.lock();
+                // Under the lock, so that no poll begins to wait after the seal has ended the others.
+                self.check_unsealed()?;
                 shared.last_poll += 1;
                 let (id, position) = (shared.last_poll, shared.header.position);
                 let complete = shared.incomplete(&filters, after, 0).is_empty();
@@ -259,7 +261,7 @@ impl Replica {
 
     /// Answers the polls that wait here, so that their clients look for the leader.
     pub fn end_polls(&self) {
-        self.feed.lock().end_polls();
+        self.feed.end_polls();
     }
 
     /// The number of subscriptions, the number of waiting polls, and the size of the journal in bytes.

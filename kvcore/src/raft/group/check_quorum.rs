@@ -9,6 +9,7 @@ use openraft::raft::VoteRequest;
 
 use super::{Group, LAG};
 use crate::raft::replication::cancel_safe::ask;
+use crate::raft::storage::offline::INITIAL;
 use crate::raft::types::{Vote, log_id};
 use crate::types::{Error, Result};
 
@@ -40,6 +41,12 @@ impl Group {
     pub fn is_current(&self) -> bool {
         let applied = self.metrics.borrow_watched().last_applied.map_or(0, |at| at.index);
         self.votes() && self.has_working_leader() && applied + LAG >= self.progress.committed()
+    }
+
+    /// Whether a group that was created with state has committed an entry since, so that a quorum has that state.
+    pub fn is_established(&self) -> bool {
+        let applied = self.metrics.borrow_watched().last_applied;
+        applied.is_some_and(|at| at.index > INITIAL.index)
     }
 
     /// Ends this replica's leadership of that term, unless a quorum has answered meanwhile; whether it did. openraft has

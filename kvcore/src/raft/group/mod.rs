@@ -368,7 +368,7 @@ impl Group {
             .await
             .map_err(|fatal| self.stopped(fatal))?;
         // It leads once it has all of the log, to which nothing more is added here.
-        self.tell(self.log.state().last.map_or(0, |last| last.index));
+        self.tell_all();
         Ok(())
     }
 
@@ -376,6 +376,11 @@ impl Group {
     /// for that where they are.
     pub fn tell(&self, index: u64) {
         self.progress.want(index);
+    }
+
+    /// The same for the whole log.
+    pub fn tell_all(&self) {
+        self.tell(self.log.state().last.map_or(0, |last| last.index));
     }
 
     /// Who is to lead when the leader is gone: the other voters, the one that most likely has all of the log first.

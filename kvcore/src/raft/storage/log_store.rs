@@ -128,6 +128,11 @@ impl LogStore {
         state.last.is_none() && state.vote.is_none()
     }
 
+    /// Whether it has ever had an entry or a snapshot.
+    pub(crate) fn has_history(&self) -> bool {
+        self.state().last.is_some()
+    }
+
     /// Removes the log for good: its replica is gone.
     ///
     /// # Errors

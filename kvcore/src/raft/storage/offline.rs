@@ -1,43 +1,73 @@
-//! Creates and replays a replica's stored state without running it, for backups, restore and salvage. Blocks.
+//! Creates and replays a replica's stored state without running it, for backups, restore, salvage and splits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use openraft::storage::RaftLogStorage;
+
 use super::applied::Applied;
-use super::log_store::encode_vote;
+use super::log_store::{LogStore, encode_vote};
 use super::state_machine::owner_record;
 use crate::engine::{Batch, Family, View, keys};
 use crate::raft::membership;
-use crate::raft::types::{Home, LeaderId, Membership, Vote};
-use crate::types::{Error, GroupId, NodeId, Result};
-use crate::wal::{Log, Position};
+use crate::raft::types::{Home, LeaderId, Membership, Vote, log_id};
+use crate::types::{Error, GroupId, NodeId, ReplicaId, Result};
+use crate::wal::{Log, Position, Tag};
 
 /// The last position that is applied in a view.
 pub(crate) fn applied(view: &dyn View, group: GroupId) -> Result<Option<Position>> {
     Ok(Applied::stored(view.get(Family::Meta, &keys::applied(group))?)?.position)
 }
 
-/// Makes what the engine holds of a group the state of its only replica. The log starts after a purged position, so later
-/// replicas get that state as a snapshot. Closing the WAL reports a failure to write.
+/// The position of a group that is created with state. Its log starts after it, so a replica that starts empty gets that
+/// state as a snapshot.
+pub(crate) const INITIAL: Position = Position { term: 1, index: 1 };
+
+/// Makes what the engine holds of a group the state of its only replica. Closing the WAL reports a failure to write.
 pub(crate) fn create(log: &Log, node: NodeId, batch: &mut Batch) -> Result<()> {
-    let (tag, position) = (log.tag(), Position { term: 1, index: 1 });
-    let replica = tag.replica.0;
-    let alone = Membership::new(
-        vec![BTreeSet::from([replica])],
-        BTreeMap::from([(replica, Home { node })]),
-    )
-    .map_err(|error| Error::internal("cannot create a membership").because(error))?;
+    let tag = log.tag();
+    create_state(tag, &[(tag.replica, node)], batch)?;
+    log.save_vote(encode_vote(&initial_vote(tag)), Box::new(drop));
+    log.purge(INITIAL, Box::new(drop));
+    Ok(())
+}
+
+/// Makes what the engine holds of a new group the state of one of these voters. All of them must begin with the same.
+pub(crate) fn create_state(
+    tag: Tag,
+    voters: &[(ReplicaId, NodeId)],
+    batch: &mut Batch,
+) -> Result<()> {
+    let homes = BTreeMap::from_iter(voters.iter().map(|&(id, node)| (id.0, Home { node })));
+    let voters = Membership::new(vec![BTreeSet::from_iter(homes.keys().copied())], homes)
+        .map_err(|error| Error::internal("cannot create a membership").because(error))?;
     let applied = Applied {
-        position: Some(position),
-        membership_position: Some(position),
-        membership: membership::encode(&alone)?,
+        position: Some(INITIAL),
+        membership_position: Some(INITIAL),
+        membership: membership::encode(&voters)?,
     };
     batch.put(Family::Meta, keys::replica(tag.group), owner_record(tag.replica));
     batch.put(Family::Meta, keys::applied(tag.group), applied.encode()?);
-    let vote =
-        Vote { leader_id: LeaderId { term: position.term, voted_for: replica }, committed: false };
-    log.save_vote(encode_vote(&vote), Box::new(drop));
-    log.purge(position, Box::new(drop));
     Ok(())
+}
+
+/// Durably creates the log for a replica that will get its state from [`create_state`], unless it has one.
+pub(crate) async fn create_log(tag: Tag, mut log: LogStore) -> Result<()> {
+    if log.is_empty() {
+        log.save_vote(&initial_vote(tag)).await?;
+    }
+    Ok(())
+}
+
+/// Makes that log continue from the state, which must be on disk.
+pub(crate) async fn continue_log(mut log: LogStore) -> Result<()> {
+    if !log.has_history() {
+        log.purge(log_id(INITIAL)).await?;
+    }
+    Ok(())
+}
+
+fn initial_vote(tag: Tag) -> Vote {
+    Vote { leader_id: LeaderId { term: INITIAL.term, voted_for: tag.replica.0 }, committed: false }
 }
 
 /// The result of [`replay`].
@@ -55,7 +85,7 @@ pub(crate) struct Replayed {
 #[cfg(feature = "rocksdb")]
 pub(crate) fn replay(
     wal: Option<&crate::wal::Inspection>,
-    tag: crate::wal::Tag,
+    tag: Tag,
     engine: &dyn crate::engine::Engine,
     apply: &mut dyn super::state_machine::Apply,
 ) -> Result<Replayed> {

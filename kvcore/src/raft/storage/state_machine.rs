@@ -76,6 +76,9 @@ pub trait Apply: Send + Sync + 'static {
     /// Only such as make this replica unfit to go on; a command that cannot be done is a reply.
     fn apply(&mut self, position: Position, payload: &Bytes, batch: &mut Batch) -> Result<Reply>;
 
+    /// Shows a batch that has just been written, before [`written`](Apply::written).
+    fn wrote(&mut self, _batch: &Batch) {}
+
     /// Everything applied so far has been written.
     fn written(&mut self);
 }
@@ -220,6 +223,7 @@ impl StateMachine {
         let written = self.patiently(|| std::future::ready(engine.write(&batch))).await;
         written.map_err(|error| self.blame(error))?;
         self.parts.lease.note_applied(self.applied.position);
+        self.parts.apply.wrote(&batch);
         self.parts.apply.written();
         Ok(replies)
     }

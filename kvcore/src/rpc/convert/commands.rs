@@ -216,7 +216,7 @@ pub fn executed(outcome: Outcome, epoch: Epoch) -> Result<message::Executed> {
             return Err(Error::internal("a rejected command cannot be encoded as a result"));
         }
     };
-    Ok(message::Executed { epoch: epoch.0, leader: 0, result: Some(result) })
+    Ok(message::Executed { epoch: epoch.0, result: Some(result), ..Default::default() })
 }
 
 fn part(outcome: Outcome) -> Result<message::Outcome> {

@@ -15,7 +15,8 @@ pub use coordination::{coordinate, expiries, expiries_to_wire, is_poll, lease_ca
 pub use pages::{detach, pack, unpack};
 
 use super::message::{self, reply, request};
-use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result};
+use crate::types::config::Rescale;
+use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result};
 
 /// The longest error message that is sent, in bytes.
 const ERROR_BYTES: usize = 4096;
@@ -137,6 +138,27 @@ pub fn cluster_id(bytes: &[u8]) -> Result<Option<ClusterId>> {
 /// A node id as it arrives: 0 is nobody.
 pub fn node_id(number: u64) -> Option<NodeId> {
     (number != 0).then_some(NodeId(number))
+}
+
+/// A partition's number as it arrives. One that is too large becomes that of no partition.
+pub fn partition_id(number: u32) -> PartitionId {
+    PartitionId(u16::try_from(number).unwrap_or(u16::MAX))
+}
+
+impl From<Rescale> for message::Rescale {
+    fn from(Rescale { replication_factor, auto_split, split_size }: Rescale) -> message::Rescale {
+        let replication_factor = replication_factor.map(u32::from);
+        message::Rescale { replication_factor, auto_split, split_size }
+    }
+}
+
+/// A replication factor that is too large stays out of range.
+impl From<message::Rescale> for Rescale {
+    fn from(change: message::Rescale) -> Rescale {
+        let message::Rescale { replication_factor, auto_split, split_size } = change;
+        let replication_factor = replication_factor.map(|it| it.try_into().unwrap_or(u8::MAX));
+        Rescale { replication_factor, auto_split, split_size }
+    }
 }
 
 /// The group with that number.

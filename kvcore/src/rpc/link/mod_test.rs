@@ -20,7 +20,7 @@ impl Handler for Echo {
                 request::Body::Ping(_) => Ok(Pong::default().into()),
                 request::Body::Describe(_) => futures::future::pending().await,
                 // Answers far more than it was asked.
-                _ => Ok(Described { json: vec![7; 100_000].into() }.into()),
+                _ => Ok(Described { json: vec![7; 100_000].into(), ..Default::default() }.into()),
             }
         }
         .boxed()

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::types::error::{Error, Kind, Result};
 use crate::types::limits;
 
-/// What a cluster is founded with; the same for all its life.
+/// What a cluster is created with. Splits and a later change of the replication factor leave it as it is.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterConfig {
     /// Partitions: a power of two from 1 to 4096. Default: 8.
@@ -56,7 +56,7 @@ impl ClusterConfig {
 /// bootstrap, and the cluster's value when joining.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Founding {
-    /// The number of partitions. Default at bootstrap: 8.
+    /// The number of root partitions. Default at bootstrap: 8, which then split as the cluster grows.
     pub partitions: Option<u16>,
     /// The replication factor. Default at bootstrap: 3.
     pub replication_factor: Option<u8>,
@@ -100,7 +100,7 @@ fn differs<T: PartialEq + std::fmt::Display>(
 ) -> Result<()> {
     match asked {
         Some(asked) if asked != cluster => {
-            Err(Error::new(Kind::InvalidArgument, "the setting differs from the cluster's, which is fixed at bootstrap; use the cluster's value")
+            Err(Error::new(Kind::InvalidArgument, "the setting differs from the cluster's at bootstrap; use the cluster's value or omit it")
                 .with("setting", name)
                 .with("asked", asked)
                 .with("cluster", cluster))

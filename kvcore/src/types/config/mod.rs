@@ -2,12 +2,13 @@
 //! entry.
 //!
 //! - `cluster`: [`ClusterConfig`], cluster-wide and fixed at bootstrap.
-//! - `tuning`: [`Tuning`], cluster-wide and adjustable at run time.
+//! - `tuning` and `scaling`: [`Tuning`] and [`Scaling`], cluster-wide and adjustable at run time.
 //! - `node`: [`NodeConfig`], per node, which includes `storage` ([`StorageConfig`]) and `timers`.
 
 mod cluster;
 mod node;
 mod options;
+mod scaling;
 mod security;
 mod storage;
 mod timers;
@@ -17,6 +18,7 @@ pub use cluster::{ClusterConfig, Founding};
 pub(crate) use node::listen_address;
 pub use node::{NodeConfig, check_address, weight_milli};
 pub use options::{NodeOptions, ScrubConfig};
+pub use scaling::{Rescale, Scaling};
 pub use security::{Credentials, TlsConfig};
 pub use storage::StorageConfig;
 pub use timers::Timers;

@@ -27,11 +27,11 @@ use self::output::Backup;
 use crate::clients::rest;
 use crate::machine::{self, HostId};
 use crate::nodes::{NodeHandle, Seat};
-use crate::scenario::{HOSTS, wait};
+use crate::scenario::{MOST_HOSTS, wait};
 use crate::transactions::{BURST, Bank, gauge_is_zero};
 
 /// The host of the restored node.
-pub const HOST: HostId = HOSTS + 1;
+pub const HOST: HostId = MOST_HOSTS + 1;
 /// How long before a burst the client of a backup connects.
 const LEAD: Duration = Duration::from_millis(150);
 /// The delay that is added to one link of the coordinating node, so that the views are taken at different times.

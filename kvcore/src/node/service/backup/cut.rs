@@ -35,7 +35,8 @@ pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Resul
     access::sync(core).await?;
     let state = core.state();
     // This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
-    let holders: Vec<u64> = stream::iter(0..state.partitions()?)
+    let partitions = Vec::from_iter(state.layout()?.leaves().map(|leaf| u32::from(leaf.0)));
+    let holders: Vec<u64> = stream::iter(partitions.clone())
         .map(|partition| leader(core, partition, timeout))
         .buffered(AT_ONCE)
         .try_collect()
@@ -43,7 +44,7 @@ pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Resul
     let pause = Duration::from_millis(pause_ms.into()).min(LONGEST_PAUSE);
     let timeout = pause + core.config.timers.for_network(STEP_TIMEOUT);
     let mut cut = Cut { core, id: core.seam.entropy.next_u64(), led: BTreeMap::new(), timeout };
-    (0..)
+    (partitions.iter().copied())
         .zip(&holders)
         .for_each(|(partition, node)| cut.led.entry(*node).or_default().push(partition));
     let created_ms = core.seam.clock.wall_ms();
@@ -69,23 +70,20 @@ pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Resul
     let header = Header {
         cluster: core.cluster.to_string(),
         created_ms,
-        settings: state.config.clone(),
+        settings: state.current_config(),
+        auto_split: state.scaling().auto_split,
         revision,
         salvaged: false,
         tls: core.config.tls.is_enabled() && !core.config.allow_plaintext,
         access: state.policy.changes(),
     };
     let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
-    Ok(BackupReply { cut: cut.id, header, holders, ..BackupReply::default() })
+    Ok(BackupReply { cut: cut.id, header, holders, partitions, ..BackupReply::default() })
 }
 
 /// The node that answers a linearizable read of an empty range.
-async fn leader(core: &Core, partition: u16, timeout: Duration) -> Result<u64> {
-    let nothing = message::Scan {
-        partition: partition.into(),
-        end: Some(Default::default()),
-        ..Default::default()
-    };
+async fn leader(core: &Core, partition: u32, timeout: Duration) -> Result<u64> {
+    let nothing = message::Scan { partition, end: Some(Default::default()), ..Default::default() };
     let executed = participant::send(core, execute::Operation::Scan(nothing), timeout).await?;
     Ok(convert::node_id(executed.leader).unwrap_or(core.node).0)
 }

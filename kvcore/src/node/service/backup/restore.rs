@@ -31,7 +31,7 @@ pub(in crate::node::service) async fn serve(
             let records = Record::decode_all(&encoded)
                 .map_err(|error| error.into_kind(Kind::InvalidArgument))?;
             kv::named(
-                core.state().partitions()?,
+                core.state().layout()?,
                 request.partition,
                 records.iter().map(|record| record.key),
             )?;
@@ -48,7 +48,7 @@ pub(in crate::node::service) async fn serve(
     match replica.write(command, Box::new((room, admitted))).await {
         Ok(Outcome::Found(open)) => {
             let result = Some(executed::Result::Found(open));
-            Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+            Ok(core.executed(result))
         }
         Ok(_) => Err(Error::internal("unexpected outcome of a restore")),
         Err(error) if error.kind() == Kind::Conflict => {

@@ -64,7 +64,7 @@ async fn pin(core: &Core, cut: u64, asked: message::PinViews) -> Result<()> {
     core.pinned.open(cut)?;
     let mut pinning = FuturesUnordered::new();
     for number in asked.partitions {
-        let partition = kv::named(core.state().partitions()?, number, std::iter::empty())?;
+        let partition = kv::named(core.state().layout()?, number, std::iter::empty())?;
         pinning.push(core.host.replica(partition).ok_or_else(lost)?.pin(until));
     }
     while let Some(pinned) = pinning.next().await {
@@ -97,7 +97,7 @@ async fn resolve(core: &Core, cut: u64, commits: Bytes) -> Result<()> {
 }
 
 async fn read(core: &Core, cut: u64, asked: message::ReadBlock) -> Result<BackupReply> {
-    let partition = kv::named(core.state().partitions()?, asked.partition, std::iter::empty())?;
+    let partition = kv::named(core.state().layout()?, asked.partition, std::iter::empty())?;
     let view = core.pinned.with(cut, |views| {
         views.confirmed.iter().find(|view| view.partition() == partition).cloned()
     })?;

@@ -77,11 +77,11 @@ pub(super) async fn remaining(
     mut leases: BTreeSet<LeaseId>,
     wanted: Consistency,
 ) -> Result<BTreeMap<LeaseId, Duration>> {
-    let (partitions, mut local) = (core.state().partitions()?, BTreeMap::new());
+    let (layout, mut local) = (core.state().layout()?.clone(), BTreeMap::new());
     leases.retain(|lease| {
         let home = core
             .host
-            .replica(lease.home(partitions))
+            .replica(lease.home(&layout))
             .filter(|it| wanted == Consistency::Stale && it.group().votes());
         let Some(home) = home else { return true };
         let deadline = home.lease_state(*lease).and_then(|state| state.deadline);

@@ -19,7 +19,7 @@ use crate::rpc::message::{self, execute, executed};
 use crate::types::expiry::{LeaseId, Ttl, check_renewed_ttl, check_ttl};
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{
-    Command, Consistency, Error, Kind, Limits, PartitionId, Result, Room, Token, level, limits,
+    Command, Consistency, Error, Kind, Layout, Limits, PartitionId, Result, Room, level, limits,
 };
 
 /// The history that a cluster keeps for watches, and the bounds of a partition's share, in bytes.
@@ -32,11 +32,11 @@ const MEMORY_SHARE: u64 = 8;
 /// The partition that a request is for, if its arguments are valid.
 pub(in crate::node::service) fn partition_of(
     limits: &Limits,
-    partitions: u16,
+    layout: &Layout,
     coordinate: &message::Coordinate,
 ) -> Result<PartitionId> {
-    let of = |key: &[u8]| limits.check_key(key).map(|()| Token::of(key).partition(partitions));
-    let named = |partition| kv::named(partitions, partition, std::iter::empty());
+    let of = |key: &[u8]| limits.check_key(key).map(|()| layout.leaf_of(key));
+    let named = |partition| kv::named(layout, partition, std::iter::empty());
     let check = |filter: &message::WatchFilter| limits.check_filter(&filter.clone().into());
     match &coordinate.step {
         Some(Step::Acquire(acquire)) => {
@@ -50,7 +50,7 @@ pub(in crate::node::service) fn partition_of(
         }
         Some(Step::ReadTtls(read)) => {
             limits.check_keys(&read.keys)?;
-            kv::named(partitions, read.partition, read.keys.iter().map(AsRef::as_ref))
+            kv::named(layout, read.partition, read.keys.iter().map(AsRef::as_ref))
         }
         Some(Step::Lease(call)) => {
             match convert::required(call.action, "action")? {
@@ -59,7 +59,7 @@ pub(in crate::node::service) fn partition_of(
                 Action::GrantMs(ttl_ms) => check_renewed_ttl(Duration::from_millis(ttl_ms))?,
                 Action::Renew(_) | Action::Revoke(_) | Action::Describe(_) => {}
             }
-            Ok(LeaseId(call.lease).home(partitions))
+            Ok(LeaseId(call.lease).home(layout))
         }
         Some(Step::Subscribe(subscribe)) => {
             check(convert::required(subscribe.filter.as_ref(), "filter")?)?;
@@ -119,7 +119,7 @@ pub(in crate::node::service) async fn serve(
         }
     };
     let result = Some(result.map_err(|error| kv::damaged(core, replica, error))?);
-    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+    Ok(core.executed(result))
 }
 
 /// Reads the TTLs of keys, at any replica that is fresh enough.
@@ -163,7 +163,7 @@ async fn subscribe(
         None => JOURNAL_BYTES.min(core.config.storage.memory_limit / MEMORY_SHARE),
     };
     let share =
-        (total / u64::from(core.state().partitions()?)).clamp(LEAST_JOURNAL, LARGEST_JOURNAL);
+        (total / u64::from(core.state().layout()?.count())).clamp(LEAST_JOURNAL, LARGEST_JOURNAL);
     let Subscribed { position, revision, oldest } =
         replica.subscribe(&filter, share, || core.space.admit(true)).await?;
     let cluster = convert::cluster_bytes(Some(core.cluster));

@@ -19,9 +19,7 @@ use crate::partition::{Attaching, Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
 use crate::types::command::Written;
 use crate::types::transaction::{AttemptId, LEASE_CHECK, Part, Priority, Step, Votes};
-use crate::types::{
-    Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room, Token, limits,
-};
+use crate::types::{Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room, limits};
 
 /// Partitions that are asked at once.
 const AT_ONCE: usize = 64;
@@ -68,12 +66,15 @@ pub(super) async fn commit(
     let Mutation::Commit { part, priority, .. } = &mut command.mutation else {
         return Err(Error::internal("the command is not a commit"));
     };
-    let (begun, partitions) = (Instant::now(), core.state().partitions()?);
-    let copies = part.range_weight() * usize::from(partitions);
+    let (begun, layout) = (Instant::now(), core.state().layout()?.clone());
+    if !layout.is_leaf(replica.partition()) {
+        return Err(Error::sealed());
+    }
+    let copies = part.range_weight() * usize::from(layout.count());
     limits::check_transaction_range_bytes(copies)?;
     room.grow(copies)?;
-    let placement = part.writes.iter().map(|write| Token::of(write.key()).partition(partitions));
-    let (placement, mut others) = (placement.collect(), part.split(partitions));
+    let placement = part.writes.iter().map(|write| layout.leaf_of(write.key()));
+    let (placement, mut others) = (placement.collect(), part.split(&layout));
     *part = others.remove(&replica.partition()).unwrap_or_default();
     let mut coordinator = Coordinator {
         core,

@@ -26,8 +26,8 @@ pub(in crate::node::service) fn send(
 ) -> BoxFuture<'_, Result<message::Executed>> {
     async move {
         let execute = message::Execute { operation: Some(operation), ..Default::default() };
-        // The request that caused this one is already counted in the node's budget.
-        let run = kv::run(core, execute, Budget::new(0).take(0)?, timeout);
+        // The request that caused this one counts it, and its answer, in the node's budget.
+        let run = kv::run(core, execute, Budget::new(usize::MAX).take(0)?, timeout);
         tokio::time::timeout(timeout, run).await.unwrap_or_else(|_| {
             Err(Error::new(Kind::Timeout, "timed out waiting for another partition"))
         })
@@ -69,10 +69,12 @@ pub(super) async fn serve(
     let mut attaching = Vec::new();
     let (admitted, received, applied) = match &mut mutation {
         Mutation::Prepare { part, .. } => {
-            let (partitions, here) = (core.state().partitions()?, replica.partition());
+            if request.partition != u32::from(replica.partition().0) {
+                return Err(Error::sealed());
+            }
             part.expiries = convert::expiries(&request.expiries);
             core.config.limits.check_transaction(part)?;
-            kv::named(partitions, here.0.into(), kv::keys(part))?;
+            kv::named(core.state().layout()?, request.partition, kv::keys(part))?;
             match leases::attach(core, replica, &mut part.expiries).await? {
                 Some(guards) => attaching = guards,
                 None => return reply(&Outcome::CheckFailed { check: LEASE_CHECK, revision: None }),

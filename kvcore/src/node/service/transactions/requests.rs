@@ -46,7 +46,7 @@ pub(in crate::node::service) async fn transact(
             return convert::executed(outcome, core.state().epoch());
         }
     };
-    Ok(message::Executed { epoch: core.state().epoch().0, leader: 0, result })
+    Ok(core.executed(result))
 }
 
 /// Checks that the cluster has reached a feature level.

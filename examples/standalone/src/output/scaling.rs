@@ -1,0 +1,123 @@
+//! Formats partitions, their load and their splits.
+
+use std::collections::BTreeMap;
+
+use kvcore::api::{CallOptions, Client, Kind, PlannedSplit, Result, ScalingStatus, SplitStatus};
+
+use super::table;
+
+/// Splits that a table lists at most.
+const LISTED: usize = 16;
+
+/// The report; `None` from a node of a version that does not split.
+pub fn fetch(client: &Client, options: CallOptions) -> Result<Option<ScalingStatus>> {
+    match client.scaling(options).wait() {
+        Err(error) if error.kind() == Kind::Unsupported => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+fn into(halves: &[u16]) -> String {
+    Vec::from_iter(halves.iter().map(u16::to_string)).join(", ")
+}
+
+fn rest(count: usize) -> String {
+    match count.saturating_sub(LISTED) {
+        0 => String::new(),
+        more => format!("and {more} more\n"),
+    }
+}
+
+/// One line about the splits; nothing if there are none. If none is in progress, it says why.
+pub fn headline(splits: &[SplitStatus]) -> String {
+    let waiting = splits.iter().filter(|split| split.stage == "waiting").count();
+    let running = splits.len() - waiting;
+    let reason =
+        splits.iter().find_map(|split| split.waiting_for.as_ref()).filter(|_| running == 0);
+    match reason {
+        _ if splits.is_empty() => String::new(),
+        None => format!("splits: {running} in progress, {waiting} waiting\n"),
+        Some(reason) => format!("splits: {waiting} waiting: {}\n", crate::terminal::cell(reason)),
+    }
+}
+
+/// The splits, after a blank line; nothing if there are none.
+pub fn splits(splits: &[SplitStatus]) -> String {
+    if splits.is_empty() {
+        return String::new();
+    }
+    let rows = splits.iter().take(LISTED).map(|split| {
+        let stage = match &split.waiting_for {
+            Some(reason) => format!("waiting: {reason}"),
+            None if split.stage == "copying" => {
+                format!("copying, {} done", table::bytes(split.copied))
+            }
+            None => split.stage.clone(),
+        };
+        [split.partition.to_string(), into(&split.into), table::bytes(split.bytes), stage]
+    });
+    format!("\n{}{}", table::table(["SPLIT", "INTO", "BYTES", "STAGE"], rows), rest(splits.len()))
+}
+
+/// The planned splits, before a blank line; nothing if there are none.
+pub fn planned(splits: &[PlannedSplit]) -> String {
+    if splits.is_empty() {
+        return String::new();
+    }
+    let rows = splits.iter().take(LISTED).map(|split| {
+        [
+            split.partition.to_string(),
+            into(&split.into),
+            table::bytes(split.bytes),
+            split.reason.clone(),
+        ]
+    });
+    let table = table::table(["SPLIT", "INTO", "BYTES", "REASON"], rows);
+    format!(
+        "splits to come, which the moves below assume: {}\n\n{table}{}\n",
+        splits.len(),
+        rest(splits.len())
+    )
+}
+
+/// The operations per second that each node serves as a leader.
+pub fn rates(status: &ScalingStatus) -> BTreeMap<&str, u64> {
+    let mut rates = BTreeMap::new();
+    for partition in &status.partitions {
+        if let Some(leader) = &partition.leader {
+            *rates.entry(leader.as_str()).or_default() += partition.requests_per_second;
+        }
+    }
+    rates
+}
+
+/// One line for each hot partition.
+pub fn hot(status: &ScalingStatus) -> String {
+    let total: u64 = status.partitions.iter().map(|it| it.requests_per_second).sum();
+    let hot = status.partitions.iter().filter(|it| it.hot).map(|it| {
+        let (rate, leader) = (it.requests_per_second, it.leader.as_deref().unwrap_or("-"));
+        let (percent, leader) = (rate * 100 / total.max(1), crate::terminal::cell(leader));
+        format!(
+            "partition {} is hot: {rate} requests/s, {percent}% of all, led by {leader}\n",
+            it.partition
+        )
+    });
+    hot.collect()
+}
+
+/// All partitions.
+pub fn partitions(status: &ScalingStatus) -> String {
+    let rows = status.partitions.iter().map(|it| {
+        let known = |text: String| if it.leader.is_some() { text } else { "-".into() };
+        [
+            it.partition.to_string(),
+            it.root.to_string(),
+            format!("1/{:.0}", 1.0 / it.share),
+            known(table::bytes(it.bytes)),
+            known(format!("{}{}", it.requests_per_second, if it.hot { " (hot)" } else { "" })),
+            known(it.leader.clone().unwrap_or_default()),
+            it.nodes.join(" "),
+        ]
+    });
+    table::table(["PARTITION", "ROOT", "KEYS", "BYTES", "REQUESTS/S", "LEADER", "REPLICAS"], rows)
+}

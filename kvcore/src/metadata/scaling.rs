@@ -1,0 +1,243 @@
+//! The replication factor and the splits in the cluster metadata. ADR 0024 describes the protocol.
+//!
+//! A split has two stages, in both of which the parent and its children are placed on the same nodes and none of them
+//! moves. The parent is the leaf until its log has sealed it, and the children are from then on. Only the parent's log
+//! decides between sealing and cancelling; the metadata records what it decided.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::change::Decision;
+use super::state::{State, refused};
+use crate::placement::{Assignment, Replica};
+use crate::types::config::{ClusterConfig, Founding, Rescale, Scaling};
+use crate::types::{Kind, Layout, PartitionId, ReplicaId, Result, level, limits};
+
+/// What the metadata holds from feature level 6 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scale {
+    /// The settings that have been set.
+    replication_factor: Option<u8>,
+    pub(super) auto_split: Option<bool>,
+    split_size: Option<u64>,
+    /// The partitions that an operator has asked to split.
+    pub requested: BTreeSet<PartitionId>,
+    /// The splits in progress, by parent.
+    pub splits: BTreeMap<PartitionId, Split>,
+}
+
+/// A split in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Split {
+    /// Higher for each later split.
+    pub id: ReplicaId,
+    /// Whether the children have replaced the parent as leaves.
+    pub sealed: bool,
+}
+
+/// A step of a split in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SplitStep {
+    /// The parent's log has cancelled it.
+    Cancelled,
+    /// The parent's log has sealed it.
+    Sealed,
+    /// Both children have committed an entry, so the parent is no longer needed.
+    Finished,
+}
+
+impl State {
+    /// The settings for replication and splits.
+    pub fn scaling(&self) -> Scaling {
+        Scaling {
+            replication_factor: (self.scale.replication_factor)
+                .unwrap_or(self.config.replication_factor),
+            auto_split: self.scale.auto_split.unwrap_or(false),
+            split_size: self.scale.split_size.unwrap_or(Scaling::DEFAULT_SPLIT_SIZE),
+        }
+    }
+
+    /// Checks a node's settings against the cluster's. Once the replication factor has been changed, the node's is ignored.
+    ///
+    /// # Errors
+    /// As [`Founding::agrees_with`].
+    pub fn check_settings(&self, asked: &Founding, durable: bool) -> Result<()> {
+        let replication_factor =
+            asked.replication_factor.filter(|_| self.scale.replication_factor.is_none());
+        Founding { replication_factor, ..asked.clone() }.agrees_with(durable, &self.config)
+    }
+
+    /// The settings with which a backup is restored.
+    pub fn current_config(&self) -> ClusterConfig {
+        ClusterConfig {
+            replication_factor: self.scaling().replication_factor,
+            ..self.config.clone()
+        }
+    }
+
+    /// The split of which a partition is a child, while it is in progress.
+    pub fn split_creating(&self, partition: PartitionId) -> Option<Split> {
+        self.scale.splits.get(&self.table.layout.parent(partition)?).copied()
+    }
+
+    /// Whether a partition is the parent or a child of a split in progress.
+    pub fn is_splitting(&self, partition: PartitionId) -> bool {
+        self.scale.splits.contains_key(&partition) || self.split_creating(partition).is_some()
+    }
+
+    /// The number of leaves after the splits in progress.
+    pub fn future_partitions(&self) -> usize {
+        let copying = self.scale.splits.values().filter(|split| !split.sealed);
+        usize::from(self.table.layout.count()) + copying.count()
+    }
+
+    /// Derives the layout from the assignments and the splits.
+    pub(super) fn derive_layout(&mut self) {
+        let mut layout = Layout::new(if self.founded() { self.config.partitions } else { 0 });
+        for (id, placed) in (0..=u16::MAX).map(PartitionId).zip(&self.table.partitions) {
+            let split = layout.parent(id).and_then(|parent| self.scale.splits.get(&parent));
+            if !placed.replicas.is_empty() && split.is_none_or(|split| split.sealed) {
+                layout.add(id);
+            }
+        }
+        self.table.layout = layout;
+    }
+
+    /// For previews: changes the settings.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a value out of range; `Unsupported` below feature level 6.
+    pub fn rescale(&mut self, change: Rescale) -> Result<()> {
+        level::require(self.level, level::SCALING, "changing replication or splits")?;
+        let before = self.scaling();
+        let after = Scaling {
+            replication_factor: change.replication_factor.unwrap_or(before.replication_factor),
+            auto_split: change.auto_split.unwrap_or(before.auto_split),
+            split_size: change.split_size.unwrap_or(before.split_size),
+        };
+        after.validate()?;
+        if after != before {
+            if after.replication_factor != before.replication_factor {
+                self.scale.replication_factor = Some(after.replication_factor);
+            }
+            self.scale.auto_split = Some(after.auto_split);
+            self.scale.split_size = change.split_size.or(self.scale.split_size);
+            self.advance();
+        }
+        Ok(())
+    }
+
+    /// For previews: completes a partition's move and its split, whether or not that has begun.
+    pub fn assume_split(&mut self, partition: PartitionId) {
+        if let Some(step) = self.moves.get(&partition).copied() {
+            self.commit(partition, step);
+        }
+        if let Some(parent) = self.table.layout.parent(partition) {
+            self.finish_split(parent);
+        }
+        self.begin_split(partition);
+        self.finish_split(partition);
+    }
+
+    fn finish_split(&mut self, partition: PartitionId) {
+        if let Some(Split { id, .. }) = self.scale.splits.get(&partition).copied() {
+            self.advance_split(partition, id, SplitStep::Sealed);
+            self.advance_split(partition, id, SplitStep::Finished);
+        }
+    }
+
+    /// Why a partition can never be split, if so.
+    fn refuse_split(&self, partition: PartitionId) -> Option<Decision> {
+        let layout = &self.table.layout;
+        if let Err(error) = level::require(self.level, level::SCALING, "splitting a partition") {
+            Some(refused(error.kind(), error.message()))
+        } else if !layout.is_leaf(partition) {
+            Some(refused(Kind::NotFound, "no such partition; see `distkv partitions`"))
+        } else if !layout.can_split(partition) {
+            Some(refused(Kind::InvalidArgument, "the partition is too narrow to be split again"))
+        } else if self.future_partitions() >= limits::PARTITIONS.into() {
+            Some(refused(Kind::InvalidArgument, "the cluster has the maximum of 4096 partitions"))
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn request_split(&mut self, partition: PartitionId) -> Decision {
+        if self.table.layout.has_split(partition) {
+            return Decision::Done;
+        }
+        if !self.scale.splits.contains_key(&partition)
+            && let Some(refusal) = self.refuse_split(partition)
+        {
+            return refusal;
+        }
+        if self.scale.requested.insert(partition) {
+            self.advance();
+        }
+        Decision::Done
+    }
+
+    pub(super) fn begin_split(&mut self, partition: PartitionId) -> Decision {
+        if let Some(refusal) = self.refuse_split(partition) {
+            return refusal;
+        }
+        if self.moves.contains_key(&partition) || self.is_splitting(partition) {
+            return refused(Kind::Unavailable, "the partition is moving or splitting; retry later");
+        }
+        let parent = self.table.assignment(partition).cloned().unwrap_or_default();
+        let id = self.issue();
+        for child in self.table.layout.children(partition) {
+            let on = |replica: &Replica| Replica { id: self.issue(), node: replica.node };
+            let replicas = parent.replicas.iter().map(on).collect();
+            self.place(child, Assignment { replicas, preferred: parent.preferred });
+        }
+        self.scale.splits.insert(partition, Split { id, sealed: false });
+        self.advance();
+        Decision::Done
+    }
+
+    /// Records a step. One that is repeated, or is of an earlier split, changes nothing.
+    pub(super) fn advance_split(
+        &mut self,
+        partition: PartitionId,
+        id: ReplicaId,
+        step: SplitStep,
+    ) -> Decision {
+        let Some(split) = self.scale.splits.get_mut(&partition).filter(|split| split.id == id)
+        else {
+            return Decision::Done;
+        };
+        let children = self.table.layout.children(partition);
+        match (step, split.sealed) {
+            (SplitStep::Sealed, false) => {
+                split.sealed = true;
+                self.scale.requested.remove(&partition);
+                children.into_iter().for_each(|child| self.table.layout.add(child));
+            }
+            (SplitStep::Cancelled, false) => {
+                self.scale.splits.remove(&partition);
+                children.into_iter().for_each(|child| self.place(child, Assignment::default()));
+            }
+            (SplitStep::Finished, true) => {
+                self.scale.splits.remove(&partition);
+                self.place(partition, Assignment::default());
+            }
+            _ => return Decision::Done,
+        }
+        self.advance();
+        Decision::Done
+    }
+
+    pub(super) fn place(&mut self, partition: PartitionId, assignment: Assignment) {
+        let length = self.table.partitions.len().max(usize::from(partition.0) + 1);
+        self.table.partitions.resize(length, Assignment::default());
+        if let Some(placed) = self.table.assignment_mut(partition) {
+            *placed = assignment;
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "scaling_test.rs"]
+mod tests;

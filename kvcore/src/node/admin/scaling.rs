@@ -1,0 +1,142 @@
+//! The report on partitions, their load and their splits. Nodes send it as JSON.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::ring_status::Plan;
+use crate::metadata::State;
+use crate::node::context::Vitals;
+use crate::node::health::report::Size;
+use crate::node::rebalance::{skew, split_policy};
+use crate::types::config::Scaling;
+use crate::types::{NodeId, PartitionId};
+
+/// A partition is hot above this many times the requests that its width would get of an even load.
+const HOT: u64 = 2;
+
+/// The partitions and their splits, as the responding node sees them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScalingStatus {
+    /// The number of partitions that the cluster was created with.
+    pub roots: u16,
+    /// The settings.
+    pub settings: Scaling,
+    /// The partitions, in token order.
+    pub partitions: Vec<PartitionStatus>,
+    /// The splits in progress, and then those that wait.
+    pub splits: Vec<SplitStatus>,
+}
+
+/// One partition and its load.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PartitionStatus {
+    /// Its number.
+    pub partition: u16,
+    /// The root partition that it is, or is a part of.
+    pub root: u16,
+    /// Its fraction of the token space.
+    pub share: f64,
+    /// Its leader; `None` if none has answered, and then its load is unknown.
+    pub leader: Option<String>,
+    /// The nodes with a replica.
+    pub nodes: Vec<String>,
+    /// Approximate stored bytes of one replica, without recent writes.
+    pub bytes: u64,
+    /// Operations per second at its leader, over about the last six seconds.
+    pub requests_per_second: u64,
+    /// Whether it gets at least 200 operations per second, and more than twice its share of all.
+    pub hot: bool,
+}
+
+/// A split that is in progress or waits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SplitStatus {
+    /// The partition.
+    pub partition: u16,
+    /// The two that replace it.
+    pub into: Vec<u16>,
+    /// `waiting`, `copying`, or `finishing` once those two serve.
+    pub stage: String,
+    /// Why it has not begun; `None` if it has, or is about to.
+    pub waiting_for: Option<String>,
+    /// Approximate stored bytes of the partition.
+    pub bytes: u64,
+    /// Uncompressed bytes that its leader has copied.
+    pub copied: u64,
+}
+
+/// A rebalance plan with the splits that it assumes.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct ScalingPlan {
+    /// The moves after the splits.
+    #[serde(flatten)]
+    pub plan: Plan,
+    /// The splits that have not begun, parents before their children.
+    pub splits: Vec<PlannedSplit>,
+}
+
+/// A planned split.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PlannedSplit {
+    /// The partition.
+    pub partition: u16,
+    /// The two that replace it.
+    pub into: Vec<u16>,
+    /// `requested`, `size`, or `nodes` for the number of nodes.
+    pub reason: String,
+    /// Approximate bytes that each of its nodes copies.
+    pub bytes: u64,
+}
+
+pub(super) fn children(state: &State, partition: PartitionId) -> Vec<u16> {
+    state.table.layout.children(partition).map(|child| child.0).into()
+}
+
+pub(super) fn report(
+    state: &State,
+    sizes: &BTreeMap<PartitionId, Size>,
+    vitals: &BTreeMap<NodeId, Vitals>,
+) -> ScalingStatus {
+    let layout = &state.table.layout;
+    let size = |id: PartitionId| sizes.get(&id).copied().unwrap_or_default();
+    let total: u64 = layout.leaves().map(|leaf| size(leaf).requests).sum();
+    let partitions = state.table.iter().map(|(id, placed)| {
+        let (Size { bytes, requests, .. }, divisor) = (size(id), layout.divisor(id));
+        PartitionStatus {
+            partition: id.0,
+            root: layout.ancestry(id).last().unwrap_or(id).0,
+            share: 1.0 / f64::from(divisor),
+            leader: sizes.get(&id).map(|size| size.leader.to_string()),
+            nodes: placed.replicas.iter().map(|replica| replica.node.to_string()).collect(),
+            bytes,
+            requests_per_second: requests,
+            hot: requests >= skew::LEAST_RATE && requests * u64::from(divisor) > HOT * total,
+        }
+    });
+    let status = |id: PartitionId, stage: &str, waiting_for| SplitStatus {
+        partition: id.0,
+        into: children(state, id),
+        stage: stage.into(),
+        waiting_for,
+        bytes: size(id).bytes,
+        copied: size(id).copied,
+    };
+    let running = (state.scale.splits.iter())
+        .map(|(id, split)| status(*id, if split.sealed { "finishing" } else { "copying" }, None));
+    let waiting = split_policy::wanted(state, sizes).into_iter().map(|(id, _)| {
+        let obstacle = split_policy::obstacle(state, id, sizes.get(&id), vitals);
+        status(id, "waiting", obstacle.map(|it| it.text))
+    });
+    ScalingStatus {
+        roots: layout.roots(),
+        settings: state.scaling(),
+        partitions: partitions.collect(),
+        splits: running.chain(waiting).collect(),
+    }
+}

@@ -1,0 +1,72 @@
+//! Balances replicas by their bytes and leaders by their request rates, once their counts are balanced.
+//!
+//! An exchange is made only if the placement by counts would leave its result alone, so the two never undo each other.
+
+use std::collections::BTreeMap;
+
+use crate::metadata::{Change, State};
+use crate::node::context::Vitals;
+use crate::node::health::report::Size;
+use crate::placement::{Shift, relief, target};
+use crate::types::{NodeId, PartitionId};
+
+/// A node's excess is ignored below these.
+const LEAST_BYTES: u64 = 64 * 1024 * 1024;
+pub(crate) const LEAST_RATE: u64 = 200;
+
+/// The changes that would even out the bytes and the request rates. Each is empty if they are even enough.
+pub(crate) fn exchanges(
+    state: &State,
+    sizes: &BTreeMap<PartitionId, Size>,
+    vitals: &BTreeMap<NodeId, Vitals>,
+) -> [Vec<Change>; 2] {
+    let (members, mut ids) = (state.weighted(), Vec::new());
+    let (mut held, mut preferred, mut bytes, mut rates) = (vec![], vec![], vec![], vec![]);
+    for (id, placed) in state.table.iter() {
+        let Some(size) = sizes.get(&id) else { return Default::default() };
+        ids.push(id);
+        held.push(Vec::from_iter(placed.replicas.iter().map(|replica| replica.node)));
+        preferred.push(placed.preferred);
+        bytes.push(size.bytes);
+        rates.push(size.requests);
+    }
+    let goals = |held: &[Vec<NodeId>], preferred: &[Option<NodeId>]| {
+        let factor = state.scaling().replication_factor;
+        target(held, preferred, &members, factor, state.config.vnodes).partitions
+    };
+    let holds = |at: usize, node: NodeId| held.get(at).is_some_and(|nodes| nodes.contains(&node));
+    let fits = |at: usize, node: NodeId| {
+        let room =
+            vitals.get(&node).filter(|it| !it.full).map(|it| it.room.unwrap_or(it.memory_room));
+        !holds(at, node) && room > bytes.get(at).map(|bytes| 2 * bytes)
+    };
+    let moves = relief(&bytes, &held, &members, &fits, LEAST_BYTES).into_iter().find(|shifts| {
+        let mut after = held.clone();
+        for Shift { partition, from, to } in shifts {
+            let nodes = after.get_mut(*partition).into_iter().flatten();
+            nodes.filter(|node| *node == from).for_each(|node| *node = *to);
+        }
+        let same = |goal: &[NodeId], nodes: &[NodeId]| {
+            goal.len() == nodes.len() && goal.iter().all(|node| nodes.contains(node))
+        };
+        goals(&after, &preferred).iter().zip(&after).all(|(goal, nodes)| same(&goal.nodes, nodes))
+    });
+    let leaders: Vec<_> = preferred.iter().map(|node| Vec::from_iter(*node)).collect();
+    let follows = |at: usize, node| holds(at, node) && preferred.get(at) != Some(&Some(node));
+    let transfers =
+        relief(&rates, &leaders, &members, &follows, LEAST_RATE).into_iter().find(|shifts| {
+            let mut after = preferred.clone();
+            for shift in shifts {
+                after.get_mut(shift.partition).into_iter().for_each(|node| *node = Some(shift.to));
+            }
+            goals(&held, &after).iter().map(|goal| &goal.preferred).eq(&after)
+        });
+    let moves = moves.into_iter().flatten().filter_map(|Shift { partition, from, to }| {
+        let partition = *ids.get(partition)?;
+        let remove = Some(state.hosted(partition, from)?);
+        Some(Change::BeginMove { partition, add: Some(to), remove })
+    });
+    let transfers = (transfers.into_iter().flatten())
+        .filter_map(|it| Some(Change::Prefer { partition: *ids.get(it.partition)?, node: it.to }));
+    [moves.collect(), transfers.collect()]
+}

@@ -1,0 +1,118 @@
+//! Which partitions should split, and what a split has to wait for. Pure functions of the metadata and the nodes' reports.
+
+use std::collections::BTreeMap;
+
+use crate::metadata::State;
+use crate::node::context::Vitals;
+use crate::node::health::report::Size;
+use crate::types::{NodeId, PartitionId, level, limits};
+
+/// Automatic splits give each node at least this many partitions to lead.
+const PER_NODE: usize = 2;
+const MIB: u64 = 1024 * 1024;
+
+/// What a split has to wait for.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Obstacle {
+    /// A sentence for the operator.
+    pub(crate) text: String,
+    /// Whether it is the lack of space, which does not pass by itself.
+    pub(crate) space: bool,
+}
+
+/// The leaves that should split and have not begun to, with the reason: `requested`, `size` or `nodes`. The widest first.
+///
+/// For the number of nodes, all partitions are split to the same width, so that equal counts mean equal loads.
+pub(crate) fn wanted(
+    state: &State,
+    sizes: &BTreeMap<PartitionId, Size>,
+) -> Vec<(PartitionId, &'static str)> {
+    if state.level < level::SCALING {
+        return Vec::new();
+    }
+    let (layout, scaling) = (&state.table.layout, state.scaling());
+    let staying = state.members.values().filter(|member| member.stays()).count();
+    let reason = |id: PartitionId| {
+        if state.scale.requested.contains(&id) {
+            Some("requested")
+        } else if !scaling.auto_split {
+            None
+        } else if sizes.get(&id).is_some_and(|size| size.bytes > scaling.split_size) {
+            Some("size")
+        } else {
+            (usize::from(layout.divisor(id)) < PER_NODE * staying).then_some("nodes")
+        }
+    };
+    let free =
+        layout.leaves().filter(|id| layout.can_split(*id) && !state.scale.splits.contains_key(id));
+    // Ids grow as partitions get narrower.
+    let by_id = BTreeMap::from_iter(free.filter_map(|id| Some((id, reason(id)?))));
+    let left = usize::from(limits::PARTITIONS).saturating_sub(state.future_partitions());
+    by_id.into_iter().take(left).collect()
+}
+
+/// Why a split cannot begin now. `vitals` has the reachable nodes.
+pub(crate) fn obstacle(
+    state: &State,
+    partition: PartitionId,
+    size: Option<&Size>,
+    vitals: &BTreeMap<NodeId, Vitals>,
+) -> Option<Obstacle> {
+    let waiting = |text: String| Some(Obstacle { text, space: false });
+    if state.tuning.paused {
+        return waiting("rebalancing is paused; run `distkv resume`".into());
+    }
+    if state.moves.contains_key(&partition) || state.sound(partition) < state.replication_factor() {
+        return waiting("the partition's replicas are moving".into());
+    }
+    let Some(size) = size else { return waiting("the partition's size is not known yet".into()) };
+    let holders = state.destined(partition);
+    for node in holders.iter().map(|replica| replica.node) {
+        let stays = state.members.get(&node).is_some_and(|member| member.stays());
+        let Some(report) = vitals.get(&node).filter(|_| stays) else {
+            return waiting(format!("node {node} is down or leaving"));
+        };
+        // On disk, compaction rewrites the copy while the parent still exists.
+        let (needed, free, what) = match report.room {
+            Some(room) => (2 * size.bytes, if report.full { 0 } else { room }, "disk space"),
+            None => (size.bytes, report.memory_room, "memory"),
+        };
+        if free <= needed {
+            let (needed, free) = (needed / MIB + 1, free / MIB);
+            let text = format!(
+                "node {node} needs {needed} MiB of free {what} for the copy and has {free} MiB; free some, or add nodes"
+            );
+            return Some(Obstacle { text, space: true });
+        }
+    }
+    let busy = |node| state.scale.splits.keys().find(|other| state.hosted(**other, node).is_some());
+    let (node, other) = holders.iter().find_map(|it| Some((it.node, busy(it.node)?)))?;
+    waiting(format!("node {node} is splitting partition {other}"))
+}
+
+/// Completes all splits that are in progress or wanted, as a preview. Halves the sizes, and returns the new splits.
+pub(crate) fn assume_all(
+    state: &mut State,
+    sizes: &mut BTreeMap<PartitionId, Size>,
+) -> Vec<(PartitionId, &'static str, u64)> {
+    let mut planned = Vec::new();
+    let mut next = Vec::from_iter(state.scale.splits.keys().map(|parent| (*parent, None)));
+    loop {
+        for (parent, reason) in next {
+            let size = sizes.get(&parent).copied().unwrap_or_default();
+            state.assume_split(parent);
+            for child in state.table.layout.children(parent) {
+                sizes.entry(child).or_insert(Size { bytes: size.bytes / 2, ..Size::default() });
+            }
+            planned.extend(reason.map(|reason| (parent, reason, size.bytes)));
+        }
+        next = wanted(state, sizes).into_iter().map(|(id, reason)| (id, Some(reason))).collect();
+        if next.is_empty() || planned.len() >= limits::PARTITIONS.into() {
+            return planned;
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "split_policy_test.rs"]
+mod tests;

@@ -1,0 +1,79 @@
+use super::*;
+use crate::metadata::Member;
+use crate::placement::{Replica, Table};
+use crate::types::ReplicaId;
+use crate::types::config::Rescale;
+
+const GIB: u64 = 1024 * MIB;
+
+/// Eight partitions on the first of so many nodes.
+fn cluster(nodes: u64, auto_split: bool) -> State {
+    let mut state = State::default();
+    (state.level, state.table) = (level::SCALING, Table::empty(8));
+    for placed in &mut state.table.partitions {
+        placed.replicas = vec![Replica { id: ReplicaId(1), node: NodeId(1) }];
+    }
+    for node in (1..=nodes).map(NodeId) {
+        let (address, metadata) = (String::new(), ReplicaId(1));
+        let member = Member {
+            node,
+            address,
+            zone: None,
+            weight_milli: 1000,
+            metadata,
+            leaving: false,
+            dead: false,
+        };
+        state.members.insert(node, member);
+    }
+    let change =
+        Rescale { replication_factor: Some(1), auto_split: Some(auto_split), split_size: None };
+    state.rescale(change).unwrap();
+    state
+}
+
+fn size(bytes: u64) -> Size {
+    Size { bytes, ..Size::default() }
+}
+
+#[test]
+fn partitions_split_evenly_until_each_node_has_two() {
+    for (nodes, partitions) in [(1, 8), (4, 8), (5, 16), (12, 32), (1000, 2048), (3000, 4096)] {
+        let mut state = cluster(nodes, true);
+        assume_all(&mut state, &mut BTreeMap::new());
+        let layout = &state.table.layout;
+        assert_eq!(layout.count(), partitions, "{nodes} nodes");
+        assert!(layout.leaves().all(|leaf| layout.divisor(leaf) == partitions));
+    }
+}
+
+#[test]
+fn size_counts_only_with_automatic_splits() {
+    let mut sizes = BTreeMap::from([(PartitionId(1), size(3 * GIB)), (PartitionId(2), size(GIB))]);
+    let mut manual = cluster(12, false);
+    assert_eq!(wanted(&manual, &sizes), []);
+    manual.scale.requested.insert(PartitionId(2));
+    assert_eq!(wanted(&manual, &sizes), [(PartitionId(2), "requested")]);
+    let planned = assume_all(&mut cluster(1, true), &mut sizes);
+    assert_eq!(Vec::from_iter(planned.iter().map(|it| it.0.0)), [1, 10, 11]);
+}
+
+#[test]
+fn a_split_waits_for_space_and_says_how_much() {
+    let mut state = cluster(1, true);
+    let why = |state: &State, vitals: Option<Vitals>| {
+        let vitals = vitals.map(|vitals| (NodeId(1), vitals)).into_iter().collect();
+        obstacle(state, PartitionId(0), Some(&size(GIB)), &vitals).map(|it| it.text)
+    };
+    let disk = |room| Some(Vitals { room: Some(room), ..Vitals::default() });
+    assert_eq!(why(&state, disk(3 * GIB)), None);
+    assert!(
+        why(&state, disk(GIB))
+            .unwrap()
+            .contains("needs 2049 MiB of free disk space for the copy and has 1024 MiB")
+    );
+    assert!(why(&state, Some(Vitals::default())).unwrap().contains("free memory"));
+    assert!(why(&state, None).unwrap().contains("is down"));
+    state.tuning.paused = true;
+    assert!(why(&state, disk(3 * GIB)).unwrap().contains("paused"));
+}

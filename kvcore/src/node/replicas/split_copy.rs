@@ -1,0 +1,173 @@
+//! Builds the children of a split on this node, from its replica of the parent.
+//!
+//! The children get their replica records in the batch that completes them. Until then they are only keys that the next
+//! attempt, or a replica that starts empty, deletes first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::engine::{Batch, erasure, keys};
+use crate::metadata::State;
+use crate::node::context::Core;
+use crate::node::storage::space::Level;
+use crate::partition::{Copied, Replica};
+use crate::raft::{Hold, blocking, offline};
+use crate::rpc::message::SplitProgress;
+use crate::types::{Error, GroupId, Kind, PartitionId, ReplicaId, Result};
+use crate::wal::Tag;
+
+/// The pause between two steps of a copy that has caught up, and before a write that the engine has refused is repeated.
+const STEP: Duration = Duration::from_millis(20);
+/// The pause after a failure, and the failures after which the split should be cancelled.
+const RETRY: Duration = Duration::from_millis(500);
+const FAILURES: u32 = 3;
+/// How long deleting an earlier copy waits for the engine.
+const ERASE: Duration = Duration::from_secs(30);
+
+/// The copy for one split.
+struct Job<'a> {
+    core: &'a Core,
+    /// The metadata at some time during the split.
+    state: &'a State,
+    parent: PartitionId,
+    split: ReplicaId,
+    children: [Tag; 2],
+}
+
+/// Returns when the children can be started.
+pub(super) async fn run(core: &Core, state: &State, parent: PartitionId, split: ReplicaId) {
+    let children = state.table.layout.children(parent).map(|child| Tag {
+        group: GroupId::Partition(child),
+        replica: state.hosted(child, core.node).unwrap_or_default(),
+    });
+    let (job, mut failures) = (Job { core, state, parent, split, children }, 0);
+    loop {
+        match job.attempt().await {
+            Ok(true) => break,
+            Ok(false) => tokio::time::sleep(STEP).await,
+            Err(error) => {
+                failures += 1;
+                let lasting = matches!(error.kind(), Kind::StorageFull | Kind::Corruption);
+                if failures <= FAILURES {
+                    tracing::warn!(partition = %parent, %error, "cannot copy the partition for its split");
+                }
+                if error.kind() == Kind::Corruption {
+                    super::scrub::report(core, parent, &error);
+                }
+                job.note(|it| (it.ready, it.failed) = (false, lasting || failures >= FAILURES));
+                tokio::time::sleep(RETRY).await;
+            }
+        }
+    }
+    job.note(|it| (it.ready, it.built, it.failed) = (true, true, false));
+    core.host.raise_alarm();
+}
+
+impl Job<'_> {
+    fn note(&self, change: impl FnOnce(&mut SplitProgress)) {
+        let new = SplitProgress { split: self.split.0, ..SplitProgress::default() };
+        change(self.core.host.splits.lock().entry(self.split).or_insert(new));
+    }
+
+    /// False if the parent does not run here now.
+    async fn attempt(&self) -> Result<bool> {
+        let (storage, children) = (self.core.storage.clone(), self.children);
+        if storage.failure().is_some() {
+            return Ok(false);
+        }
+        let [lower, upper] = children.map(|child| storage.staging().hold(child.group));
+        let holds = [lower?, upper?];
+        let logs = [storage.log(children[0])?, storage.log(children[1])?];
+        // A child that has run must never get its first state again: it may have lost a later one.
+        let owned = move || {
+            let [lower, upper] =
+                children.map(|it| Ok::<_, Error>(storage.owner(it.group)? >= Some(it.replica)));
+            Ok(lower? || upper?)
+        };
+        if logs.iter().any(|log| log.has_history()) || blocking(owned).await? {
+            return Ok(true);
+        }
+        let Some(parent) = self.core.host.replica(self.parent) else { return Ok(false) };
+        // By these logs the copy is found and deleted if the split is cancelled.
+        for (child, log) in children.iter().zip(&logs) {
+            offline::create_log(*child, log.clone()).await?;
+        }
+        self.erase(holds.clone()).await?;
+        self.copy(&parent).await?;
+        self.flush().await?;
+        for log in logs {
+            offline::continue_log(log).await?;
+        }
+        Ok(true)
+    }
+
+    async fn erase(&self, holds: [Hold; 2]) -> Result<()> {
+        let engine = self.core.storage.engine();
+        let ranges = self.children.map(|child| keys::stored(child.group)).concat();
+        blocking(move || {
+            let _holds = holds;
+            let batch = erasure(engine.view()?.as_ref(), &ranges);
+            engine.write_waiting(&batch, ERASE)
+        })
+        .await
+    }
+
+    async fn flush(&self) -> Result<()> {
+        let engine = self.core.storage.engine();
+        blocking(move || engine.flush()).await
+    }
+
+    /// Copies until the parent is sealed and the children are complete.
+    async fn copy(&self, parent: &Arc<Replica>) -> Result<()> {
+        let (core, mut flushed) = (self.core, false);
+        let mut copier = parent.copier(self.state.table.layout.clone());
+        self.note(|it| it.copied_bytes = 0);
+        loop {
+            if core.space.level() > Level::Plenty && !parent.is_sealed() {
+                return Err(Error::new(Kind::StorageFull, "the disk is full; free disk space"));
+            }
+            let group = parent.group().clone();
+            let step = blocking(move || Ok((group.look(|| copier.step())?, copier))).await?;
+            let Copied { mut batch, bytes, caught_up, complete } = step.0;
+            copier = step.1;
+            // A replica is erased only after it has been stopped.
+            if !core.host.replica(self.parent).is_some_and(|now| Arc::ptr_eq(&now, parent)) {
+                return Err(Error::new(Kind::Unavailable, "the replica was stopped"));
+            }
+            if complete {
+                self.add_replica_records(&mut batch)?;
+                return self.write(&batch).await;
+            }
+            self.write(&batch).await?;
+            drop(batch);
+            if caught_up && !flushed && !parent.is_sealed() {
+                // Writes wait for the flush after the seal, so little should be left for it.
+                self.flush().await?;
+                flushed = true;
+                continue;
+            }
+            self.note(|it| {
+                (it.copied_bytes, it.ready) = (it.copied_bytes + bytes as u64, caught_up)
+            });
+            let paced = Duration::from_secs_f64(bytes as f64 / core.move_rate().max(1) as f64);
+            drop(tokio::time::timeout(if caught_up { STEP } else { paced }, parent.sealed()).await);
+        }
+    }
+
+    fn add_replica_records(&self, batch: &mut Batch) -> Result<()> {
+        for (id, tag) in self.state.table.layout.children(self.parent).iter().zip(self.children) {
+            let voters = self.state.destined(*id).into_iter().map(|it| (it.id, it.node));
+            offline::create_state(tag, &Vec::from_iter(voters), batch)?;
+        }
+        Ok(())
+    }
+
+    async fn write(&self, batch: &Batch) -> Result<()> {
+        loop {
+            match self.core.storage.engine().write(batch) {
+                Err(error) if error.kind() == Kind::Overloaded => tokio::time::sleep(STEP).await,
+                written => return written,
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Executes the splits of the partitions that this node holds. ADR 0024 describes the protocol.
+//!
+//! The parent's leader seals or cancels. Any of its nodes records the steps after the seal, so they depend on no single
+//! one. Progress is read from the groups and the metadata, so a split survives any restart.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::time::Instant;
+
+use super::split_copy;
+use crate::metadata::{Change, SplitStep, State};
+use crate::node::context::Core;
+use crate::partition::Replica;
+use crate::rpc::message::{self, SplitProgress};
+use crate::types::{Kind, PartitionId, ReplicaId, Result};
+
+/// How often progress is checked: normally, and while writes wait for the children's election.
+const PERIOD: Duration = Duration::from_millis(100);
+const ELECTION_PERIOD: Duration = Duration::from_millis(5);
+/// After this long the children's election is left to their timers.
+const ELECTION: Duration = Duration::from_secs(3);
+/// The timeouts of a request for progress, and of a decision.
+const ASK: Duration = Duration::from_millis(200);
+const DECIDE: Duration = Duration::from_secs(2);
+/// A split is cancelled after this long without progress. After the seal, a node gets as long to start the children, and
+/// then needs their snapshots.
+const STALL: Duration = Duration::from_secs(15);
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut watch = core.metadata.watch();
+    let (mut jobs, mut running) = (FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        let state = watch.borrow_and_update().clone();
+        for (&parent, split) in &state.scale.splits {
+            if state.hosted(parent, core.node).is_some() && running.insert(split.id) {
+                let job = Job { core: &core, state: state.clone(), parent, split: split.id };
+                jobs.push(job.run().boxed());
+            }
+        }
+        tokio::select! {
+            biased;
+            Some(split) = jobs.next() => drop(running.remove(&split)),
+            // The watch ends with the node.
+            _ = watch.changed() => {}
+        }
+    }
+}
+
+/// The progress of this node's splits, for a ping.
+pub(crate) fn progress(core: &Core) -> Vec<SplitProgress> {
+    let state = core.state();
+    let splits = state.scale.splits.iter().map(|(parent, split)| {
+        let children = state.table.layout.children(*parent);
+        let started = children.iter().all(|child| core.host.replica(*child).is_some());
+        SplitProgress { started, ..core.host.split_progress(split.id) }
+    });
+    splits.filter(|progress| progress.split != 0).collect()
+}
+
+/// One split on this node.
+struct Job<'a> {
+    core: &'a Core,
+    /// The metadata at some time during the split, in which its placement does not change.
+    state: Arc<State>,
+    parent: PartitionId,
+    split: ReplicaId,
+}
+
+impl Job<'_> {
+    /// Returns the split's id when it has ended.
+    async fn run(self) -> ReplicaId {
+        let Job { core, parent, split, .. } = self;
+        let mut watch = core.metadata.watch();
+        let ended =
+            watch.wait_for(|now| now.scale.splits.get(&parent).is_none_or(|it| it.id != split));
+        let build = async {
+            split_copy::run(core, &self.state, parent, split).await;
+            drop(tokio::time::timeout(ELECTION, self.elect()).await);
+            self.finish().await;
+        };
+        let work = futures::future::join(build.boxed(), self.decide().boxed());
+        tokio::select! {
+            biased;
+            () = ended.map(drop) => {}
+            () = work.then(|_| std::future::pending()) => {}
+        }
+        core.host.end_split(split);
+        split
+    }
+
+    /// The progress on each of the parent's nodes; `None` for one that does not answer.
+    fn survey(&self) -> FuturesUnordered<impl Future<Output = Option<SplitProgress>>> {
+        let (core, split) = (self.core, self.split.0);
+        let ask = move |node| async move {
+            let all = match node == core.node {
+                true => progress(core),
+                false => {
+                    let timeout = core.config.timers.for_network(ASK);
+                    let pong = core.pool.node(node).call(message::Ping::default().into(), timeout);
+                    message::Pong::try_from(pong.await.ok()?).ok()?.splits
+                }
+            };
+            Some(all.into_iter().find(|it| it.split == split).unwrap_or_default())
+        };
+        self.state.destined(self.parent).into_iter().map(|replica| ask(replica.node)).collect()
+    }
+
+    async fn record(&self, step: SplitStep) -> Result<()> {
+        let change = Change::AdvanceSplit { partition: self.parent, split: self.split, step };
+        self.core.decide(&change, DECIDE).await.map(drop)
+    }
+
+    /// Has the parent's log decide, and records the decision.
+    async fn decide(&self) {
+        let (mut progressed, mut copied) = (Instant::now(), 0);
+        while self.core.state().scale.splits.get(&self.parent).is_some_and(|it| !it.sealed) {
+            let Some(parent) = self.core.host.replica(self.parent) else {
+                tokio::time::sleep(PERIOD).await;
+                continue;
+            };
+            let step = if parent.is_sealed() {
+                self.record(SplitStep::Sealed).await
+            } else if parent.group().leads() {
+                let all: Vec<_> = self.survey().collect().await;
+                let sum = all.iter().flatten().map(|it| it.copied_bytes).sum();
+                if std::mem::replace(&mut copied, sum) != sum && all.iter().all(Option::is_some) {
+                    progressed = Instant::now();
+                }
+                let step = self.lead(&parent, &all, progressed.elapsed() >= STALL);
+                tokio::time::timeout(2 * DECIDE, step).await.unwrap_or(Ok(()))
+            } else {
+                progressed = Instant::now();
+                Ok(())
+            };
+            if let Err(error) = &step {
+                tracing::debug!(partition = %self.parent, %error, "a step of the split failed; will retry");
+            }
+            match parent.is_sealed() && step.is_err() {
+                true => tokio::time::sleep(PERIOD / 4).await,
+                false if parent.is_sealed() => tokio::time::sleep(ELECTION_PERIOD).await,
+                false => drop(tokio::time::timeout(PERIOD, parent.sealed()).await),
+            }
+        }
+    }
+
+    /// Seals the parent if every node is ready, and cancels the split if one will not be.
+    async fn lead(
+        &self,
+        parent: &Replica,
+        all: &[Option<SplitProgress>],
+        stalled: bool,
+    ) -> Result<()> {
+        if !stalled && all.iter().flatten().all(|it| !it.failed) {
+            // The children serve only after the metadata has recorded the seal.
+            let ready = all.iter().all(|it| it.is_some_and(|it| it.ready))
+                && self.core.metadata.group().has_working_leader();
+            match ready {
+                false => return Ok(()),
+                true => match parent.seal(self.split).await {
+                    Ok(()) => return self.record(SplitStep::Sealed).await,
+                    // An earlier leader has cancelled it, and may not have recorded that.
+                    Err(error) if error.kind() == Kind::Conflict => {}
+                    Err(error) => return Err(error),
+                },
+            }
+        }
+        parent.cancel_split(self.split).await?;
+        tracing::warn!(partition = %self.parent, "cancelled a split, because a node is down or cannot copy the partition, or a transaction is stuck; it will be tried again");
+        self.record(SplitStep::Cancelled).await
+    }
+
+    fn children(&self) -> Option<[Arc<Replica>; 2]> {
+        let [lower, upper] = self.state.table.layout.children(self.parent);
+        Some([self.core.host.replica(lower)?, self.core.host.replica(upper)?])
+    }
+
+    /// On the parent's leader: has the children elect their replicas here, as soon as a quorum runs.
+    async fn elect(&self) {
+        let nodes = self.state.destined(self.parent).len();
+        let leads = || self.core.host.replica(self.parent).is_some_and(|it| it.group().leads());
+        let mut pause = PERIOD / 2;
+        while nodes > 1 && leads() {
+            let started =
+                self.survey().filter(|it| std::future::ready(it.is_some_and(|it| it.started)));
+            let quorum = started.take(nodes / 2 + 1).count().await * 2 > nodes;
+            let Some(children) = self.children().filter(|_| quorum) else {
+                tokio::time::sleep(ELECTION_PERIOD).await;
+                continue;
+            };
+            if children.iter().all(|child| child.group().leader().is_some()) {
+                return;
+            }
+            for child in children.iter().filter(|child| child.group().leader().is_none()) {
+                drop(child.group().campaign().await);
+            }
+            tokio::time::sleep(pause).await;
+            pause *= 2;
+        }
+    }
+
+    /// Retires the parent once a quorum has each child, and the other nodes have had time to start theirs.
+    async fn finish(&self) {
+        let built = Instant::now();
+        loop {
+            let established = |child: &Arc<Replica>| child.group().is_established();
+            if self.children().is_some_and(|children| children.iter().all(established)) {
+                let all: Vec<_> = self.survey().collect().await;
+                let started = all.iter().all(|it| it.is_some_and(|it| it.started));
+                if (started || built.elapsed() >= STALL)
+                    && self.record(SplitStep::Finished).await.is_ok()
+                {
+                    return;
+                }
+            }
+            tokio::time::sleep(PERIOD).await;
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Serves a request that names a partition that has split, from the leaves that have replaced it.
+//!
+//! Clients of older versions name only roots, and any client may name a former leaf. So only watches have to follow splits;
+//! for everything else, knowing the leaves saves a hop.
+//!
+//! - This file routes writes, and the requests between partitions.
+//! - `keys` reads keys of several leaves.
+//! - `scan` merges their pages.
+
+mod keys;
+mod scan;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+
+use super::kv;
+use super::transactions::participant;
+use crate::backup::Record;
+use crate::node::context::Core;
+use crate::rpc::convert;
+use crate::rpc::message::coordinate::Step;
+use crate::rpc::message::execute::Operation;
+use crate::rpc::message::lease_call::Action;
+use crate::rpc::message::{self, executed, restore};
+use crate::types::expiry::LeaseId;
+use crate::types::{Error, Kind, Layout, PartitionId, Result, Room, Token};
+
+/// Leaves that are asked at once.
+const AT_ONCE: usize = 64;
+
+/// The partition that a request names.
+#[derive(Clone, Copy)]
+struct Named<'a> {
+    core: &'a Core,
+    layout: &'a Layout,
+    partition: PartitionId,
+    timeout: Duration,
+}
+
+/// Serves a valid request. The answer names the leaves, so that the caller can address them.
+pub(super) async fn run(
+    core: &Core,
+    layout: &Layout,
+    partition: PartitionId,
+    execute: message::Execute,
+    room: Room,
+    timeout: Duration,
+) -> Result<message::Executed> {
+    let named = Named { core, layout, partition, timeout };
+    let leaf = match &execute.operation {
+        // A retry must reach the leaf that has the first answer, although it may have fewer keys.
+        Some(Operation::Batch(_)) => {
+            let command = [execute.session, execute.sequence].map(u64::to_le_bytes);
+            Some(layout.descend(partition, Token::of(command.as_flattened())))
+        }
+        // No lock outlasts a seal, and the first leaf has the commit records. It refuses a `Prepare`.
+        Some(Operation::Participate(_)) => Some(layout.descend(partition, Token(0))),
+        _ => None,
+    };
+    let result = match (leaf, execute.operation) {
+        (Some(leaf), operation) => {
+            let execute = message::Execute { operation, ..execute };
+            kv::at_leaf(core, leaf, execute, room, timeout).boxed().await?.result
+        }
+        (None, Some(operation)) => named.serve(operation, &room).await?,
+        (None, None) => None,
+    };
+    let leaves = layout.leaves_of(partition).map(|leaf| leaf.0.into()).collect();
+    Ok(message::Executed { leaves, ..core.executed(result) })
+}
+
+/// Turns a batch into a transaction if some of its keys belong to other leaves than the one that executes it.
+pub(super) fn commit_if_spread(core: &Core, leaf: PartitionId, execute: &mut message::Execute) {
+    if let Some(Operation::Batch(batch)) = &mut execute.operation
+        && batch.partition != u32::from(leaf.0)
+        && let state = core.state()
+        && !batch.changes.iter().all(|change| state.table.layout.holds(leaf, &change.key))
+    {
+        let writes = std::mem::take(&mut batch.changes);
+        execute.operation =
+            Some(Operation::Commit(message::Commit { writes, ..Default::default() }));
+    }
+}
+
+impl<'a> Named<'a> {
+    async fn serve(self, operation: Operation, room: &Room) -> Result<Option<executed::Result>> {
+        Ok(Some(match operation {
+            Operation::Scan(scan) => executed::Result::Page(self.page(scan, room).await?),
+            Operation::GetMany(many) => executed::Result::Values(self.values(many, room).await?),
+            Operation::Restore(step) => executed::Result::Found(self.restore(step).await?),
+            // Reservations only affect fairness, and the caller's next one names the leaves.
+            Operation::Reserve(_) => executed::Result::Granted(true),
+            Operation::Coordinate(message::Coordinate { step: Some(step) }) => match step {
+                Step::ReadTtls(read) => executed::Result::Ttls(self.ttls(read).await?),
+                Step::Lease(message::LeaseCall { lease, action: Some(Action::Release(_)) }) => {
+                    let release = |leaf| convert::lease_call(LeaseId(lease), Action::Release(leaf));
+                    self.at_all(&|leaf| convert::coordinate(release(leaf))).await?;
+                    executed::Result::Found(true)
+                }
+                // A journal position is of one leaf.
+                Step::Subscribe(_) | Step::Poll(_) => return Ok(None),
+                _ => return Err(unexpected()),
+            },
+            _ => return Err(unexpected()),
+        }))
+    }
+
+    /// Runs operations concurrently, and returns their results in order.
+    fn send(self, operations: Vec<Operation>) -> BoxFuture<'a, Result<Vec<executed::Result>>> {
+        let sent = stream::iter(operations).map(move |operation| {
+            participant::send(self.core, operation, self.timeout)
+                .map(|executed| executed?.result.ok_or_else(unexpected))
+        });
+        sent.buffered(AT_ONCE).try_collect().boxed()
+    }
+
+    /// Runs an operation at every leaf.
+    fn at_all(
+        self,
+        operation: &dyn Fn(u32) -> Operation,
+    ) -> BoxFuture<'a, Result<Vec<executed::Result>>> {
+        let leaves = self.layout.leaves_of(self.partition);
+        self.send(leaves.map(|leaf| operation(leaf.0.into())).collect())
+    }
+
+    /// Runs a step of a restore. True if any leaf still takes the backup's keys.
+    async fn restore(self, request: message::Restore) -> Result<bool> {
+        let message::Restore { backup, step, .. } = request;
+        let at = |partition, step| Operation::Restore(message::Restore { partition, backup, step });
+        let sent = match &step {
+            Some(restore::Step::Records(encoded)) => {
+                let mut chunks = BTreeMap::<u32, Vec<u8>>::new();
+                let invalid = |error: Error| error.into_kind(Kind::InvalidArgument);
+                for record in Record::decode_all(encoded).map_err(invalid)? {
+                    record.encode(
+                        chunks.entry(self.layout.leaf_of(record.key).0.into()).or_default(),
+                    )?;
+                }
+                let records = |chunk: Vec<u8>| Some(restore::Step::Records(chunk.into()));
+                self.send(
+                    chunks.into_iter().map(|(leaf, chunk)| at(leaf, records(chunk))).collect(),
+                )
+            }
+            _ => self.at_all(&|leaf| at(leaf, step.clone())),
+        };
+        Ok(sent.await?.contains(&executed::Result::Found(true)))
+    }
+}
+
+fn unexpected() -> Error {
+    Error::internal("unexpected request or reply for a partition that has split")
+}

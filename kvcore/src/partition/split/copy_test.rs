@@ -1,0 +1,247 @@
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::*;
+use crate::engine::MemoryEngine;
+use crate::partition::apply::Partition;
+use crate::partition::audit;
+use crate::partition::elapsed::{Reading, Stamp};
+use crate::partition::entry::Entry;
+use crate::raft::{Apply, Reply};
+use crate::types::coordination::{Coordination, LeaseStep, RestoreStep};
+use crate::types::expiry::LeaseId;
+use crate::types::transaction::{AttemptId, Part, Step};
+use crate::types::watch::Filter;
+use crate::types::{Change, Command, Mutation, Outcome, ReplicaId, SessionId, Token, level};
+use crate::wal::Position;
+
+const CHILDREN: [PartitionId; 2] = [PartitionId(1), PartitionId(2)];
+
+/// One partition of a cluster with one root.
+struct Bench {
+    id: PartitionId,
+    engine: Arc<dyn Engine>,
+    partition: Partition,
+    index: u64,
+}
+
+impl Bench {
+    fn new() -> Bench {
+        Bench::open(Arc::new(MemoryEngine::new(1 << 30)), PartitionId(0), 0)
+    }
+
+    fn open(engine: Arc<dyn Engine>, id: PartitionId, index: u64) -> Bench {
+        let mut partition = Partition::offline(id, engine.clone());
+        partition.load().unwrap();
+        Bench { id, engine, partition, index }
+    }
+
+    fn run_as(&mut self, sequence: u64, mutation: Mutation) -> Outcome {
+        self.index += 1;
+        let command = Command {
+            session: SessionId(1),
+            sequence,
+            lowest_unanswered: 1,
+            not_after_ms: 1000,
+            mutation,
+        };
+        let reading = Reading { clock: [1; 8], run: [1; 8], micros: self.index };
+        let stamp = Some(Stamp { term: 1, reading, since: None });
+        let entry = Entry { stamp, level: level::SCALING, time_ms: 0, commands: vec![command] };
+        let (at, mut batch) = (Position { term: 1, index: self.index }, Batch::new());
+        let reply = self.partition.apply(at, &entry.encode().unwrap(), &mut batch).unwrap();
+        self.engine.write(&batch).unwrap();
+        self.partition.wrote(&batch);
+        self.partition.written();
+        let Reply::Outcomes(mut outcomes) = reply else { panic!("{reply:?}") };
+        outcomes.remove(0)
+    }
+
+    fn run(&mut self, mutation: Mutation) -> Outcome {
+        self.run_as(self.index + 1, mutation)
+    }
+
+    fn coordinate(&mut self, command: Coordination) -> Outcome {
+        self.run(Mutation::Coordinate(command))
+    }
+
+    fn copier(&self) -> Copier {
+        Copier::new(self.engine.clone(), &self.partition.tracker, Layout::new(1), self.id)
+    }
+
+    fn step(&self, copier: &mut Copier) -> bool {
+        let copied = copier.step().unwrap();
+        self.engine.write(&copied.batch).unwrap();
+        copied.complete
+    }
+
+    fn split(mut self, mut copier: Copier) -> [Bench; 2] {
+        assert_eq!(self.coordinate(Coordination::Seal(ReplicaId(9))), Outcome::Found(true));
+        while !self.step(&mut copier) {}
+        Layout::new(1)
+            .children(self.id)
+            .map(|child| Bench::open(self.engine.clone(), child, self.index))
+    }
+
+    fn split_now(self) -> [Bench; 2] {
+        let copier = self.copier();
+        self.split(copier)
+    }
+
+    /// What is stored of a partition, without the group in the keys.
+    fn stored(&self, id: PartitionId) -> BTreeMap<(Family, Bytes), Bytes> {
+        let (view, mut all) = (self.engine.view().unwrap(), BTreeMap::new());
+        for (family, range) in keys::stored(GroupId::Partition(id)) {
+            let pairs = view.scan(family, range, false, usize::MAX, usize::MAX).unwrap();
+            all.extend(pairs.into_iter().map(|(key, value)| ((family, key.slice(2..)), value)));
+        }
+        all
+    }
+
+    /// One seeded command of any kind.
+    fn change(&mut self, seed: u64) {
+        let random = Token::of(&seed.to_le_bytes()).0;
+        let (key, lease) = (key(random % 200), LeaseId(random % 16));
+        let ttl = Duration::from_secs(1 + random % 7);
+        match (random >> 32) % 8 {
+            0 => self.run(Mutation::Delete { key, if_revision: None }),
+            1 => self.coordinate(Coordination::SetTtl { key, ttl: Some(ttl), if_revision: None }),
+            2 => self.coordinate(Coordination::Lease(lease, LeaseStep::Grant(ttl))),
+            3 => self.coordinate(Coordination::Lease(lease, LeaseStep::Revoke)),
+            _ => self.run(Mutation::Put {
+                key,
+                value: vec![seed as u8; 40_000].into(),
+                if_revision: None,
+            }),
+        };
+    }
+}
+
+fn key(number: u64) -> Bytes {
+    format!("key {number}").into()
+}
+
+fn put(key: Bytes) -> Mutation {
+    Mutation::Put { key, value: Bytes::new(), if_revision: None }
+}
+
+fn revision(outcome: Outcome) -> u64 {
+    let Outcome::Put { revision } = outcome else { panic!("{outcome:?}") };
+    revision
+}
+
+#[test]
+fn a_copy_during_writes_equals_a_copy_after_the_seal() {
+    let [mut early, mut late] = [Bench::new(), Bench::new()];
+    for bench in [&mut early, &mut late] {
+        let filter = Filter { exact: false, key: Bytes::from("key 1") };
+        bench.coordinate(Coordination::Subscribe { filter, journal_bytes: 1 << 20 });
+        (0..600).for_each(|seed| bench.change(seed));
+    }
+    let mut copier = early.copier();
+    for seed in 600..1200 {
+        early.change(seed);
+        late.change(seed);
+        assert!(seed % 50 != 0 || !early.step(&mut copier));
+    }
+    let ([early, _], [late, _]) = (early.split(copier), late.split_now());
+    assert_eq!(CHILDREN.map(|id| early.stored(id)), CHILDREN.map(|id| late.stored(id)));
+
+    let (parent, halves) = (early.stored(PartitionId(0)), CHILDREN.map(|id| early.stored(id)));
+    let mut journaled = [0; 3];
+    for (stored, count) in [&parent, &halves[0], &halves[1]].into_iter().zip(&mut journaled) {
+        for ((family, key), value) in stored {
+            let holders =
+                halves.iter().filter(|half| half.get(&(*family, key.clone())) == Some(value));
+            match keys::subject(*family, &[&[0, 0], &key[..]].concat()).unwrap() {
+                Subject::Key(_) | Subject::KeyInValue => {
+                    assert_eq!(
+                        (holders.count(), parent.get(&(*family, key.clone()))),
+                        (1, Some(value))
+                    );
+                }
+                Subject::Session | Subject::Partition => assert_eq!(holders.count(), 2),
+                Subject::Journal => *count += changes(value).unwrap().len(),
+                Subject::Decision | Subject::Group => {}
+            }
+        }
+    }
+    assert!(journaled[1] > 0 && journaled[2] > 0 && journaled[0] == journaled[1] + journaled[2]);
+    let view = early.engine.view().unwrap();
+    assert!(CHILDREN.iter().all(|id| audit(view.as_ref(), *id).unwrap().keys > 30));
+}
+
+#[test]
+fn a_sealed_partition_never_changes_and_its_children_answer_its_retries() {
+    let mut parent = Bench::new();
+    let first = parent.run_as(77, put(key(1)));
+    let [mut lower, mut upper] = parent.split_now();
+    let mut parent = Bench::open(lower.engine.clone(), PartitionId(0), 100);
+    let sealed = parent.stored(PartitionId(0));
+    assert_eq!(parent.run(put(key(2))), Outcome::Sealed);
+    assert_eq!(parent.coordinate(Coordination::CancelSplit(ReplicaId(9))), Outcome::Sealed);
+    assert!(parent.partition.tracker.is_sealed() && parent.stored(PartitionId(0)) == sealed);
+    assert_eq!(
+        [lower.run_as(77, put(key(1))), upper.run_as(77, put(key(1)))],
+        [first.clone(), first]
+    );
+}
+
+#[test]
+fn locks_and_a_cancellation_prevent_the_seal() {
+    let mut bench = Bench::new();
+    let attempt = AttemptId { home: PartitionId(5), index: 1, nonce: 1 };
+    let part = Part::new([], vec![Change::Delete { key: key(1) }]);
+    bench.run(Mutation::Prepare { attempt, part });
+    assert_eq!(bench.coordinate(Coordination::Seal(ReplicaId(7))), Outcome::Contended);
+    bench.run(Mutation::Complete { steps: vec![Step::Resolve { attempt, commit: true }] });
+    assert_eq!(bench.coordinate(Coordination::CancelSplit(ReplicaId(8))), Outcome::Found(false));
+    let mut bench = Bench::open(bench.engine, bench.id, bench.index);
+    for cancelled in [7, 8] {
+        let refused = bench.coordinate(Coordination::Seal(ReplicaId(cancelled))).into_result();
+        assert_eq!(refused.unwrap_err().kind(), Kind::Conflict);
+    }
+    bench.split_now();
+}
+
+#[test]
+fn revisions_grow_through_splits_and_stay_unique_within_a_root() {
+    let (mut leaves, mut seen) = (vec![(Bench::new(), 0)], BTreeSet::new());
+    for round in 0..8 {
+        for (leaf, highest) in &mut leaves {
+            for _ in 0..=round % 3 {
+                let revision = revision(leaf.run(put(key(1))));
+                assert!(revision > std::mem::replace(highest, revision) && seen.insert(revision));
+            }
+        }
+        let (parent, highest) = leaves.remove(round % leaves.len());
+        leaves.extend(parent.split_now().map(|child| (child, highest)));
+    }
+}
+
+#[test]
+fn children_take_a_backup_only_if_their_parent_was_never_written_to() {
+    let begin = || Coordination::Restore(1, RestoreStep::Begin(1001));
+    let mut revisions = BTreeSet::new();
+    for mut leaf in Bench::new().split_now().into_iter().flat_map(Bench::split_now) {
+        assert_eq!(leaf.coordinate(begin()), Outcome::Found(true));
+        leaf.coordinate(Coordination::Restore(1, RestoreStep::Finish));
+        revisions.insert(revision(leaf.run(put(key(1)))));
+    }
+    assert!(revisions.len() == 4 && revisions.first() > Some(&1001));
+    let mut written = Bench::new();
+    written.run(put(key(1)));
+    for mut leaf in written.split_now() {
+        assert!(leaf.coordinate(begin()).into_result().is_err());
+    }
+}
+
+#[test]
+fn a_snapshot_ends_the_copy() {
+    let mut bench = Bench::new();
+    let mut copier = bench.copier();
+    bench.partition.load().unwrap();
+    assert_eq!(copier.step().err().map(|error| error.kind()), Some(Kind::Unavailable));
+}

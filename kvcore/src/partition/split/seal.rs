@@ -1,0 +1,63 @@
+//! The calls by which a node drives the split of a replica.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::copy::Copier;
+use crate::partition::replica::Replica;
+use crate::types::coordination::Coordination;
+use crate::types::{Bug, Error, Layout, Outcome, ReplicaId, Result, planted};
+
+/// The longest that transactions are held back for one attempt to seal.
+const DRAIN: Duration = Duration::from_millis(200);
+
+impl Replica {
+    /// Starts copying this replica into its children.
+    pub fn copier(&self, layout: Layout) -> Copier {
+        Copier::new(self.engine.clone(), &self.tracker, layout, self.partition())
+    }
+
+    /// Whether the seal has been applied here.
+    pub fn is_sealed(&self) -> bool {
+        self.tracker.is_sealed()
+    }
+
+    /// Completes once the seal is in this node's engine.
+    pub async fn sealed(&self) {
+        self.tracker.sealed().await;
+    }
+
+    /// To be called after a read: the children of a sealed partition may have newer data.
+    pub(in crate::partition) fn check_unsealed(&self) -> Result<()> {
+        match self.is_sealed() && !planted(Bug::ServingParent) {
+            true => Err(Error::sealed().with("partition", self.partition())),
+            false => Ok(()),
+        }
+    }
+
+    /// Seals the partition for a split, once no transaction holds locks in it.
+    ///
+    /// # Errors
+    /// `Unavailable` if one still does; `Conflict` if the split was cancelled; as [`write`](Replica::write).
+    pub async fn seal(&self, split: ReplicaId) -> Result<()> {
+        let _draining = self.tracker.drain();
+        let unlocked = || (self.locks.prepared() == 0).then_some(());
+        self.locks.wait(Instant::now() + DRAIN, unlocked).await.ok_or_else(Error::locked)?;
+        self.submit(Coordination::Seal(split)).await?.into_result()?;
+        // The other nodes cannot start the children before they know.
+        self.group().tell_all();
+        Ok(())
+    }
+
+    /// Cancels a split for good.
+    ///
+    /// # Errors
+    /// `Unavailable` if the partition is sealed; as [`write`](Replica::write).
+    pub async fn cancel_split(&self, split: ReplicaId) -> Result<()> {
+        match self.submit(Coordination::CancelSplit(split)).await?.into_result()? {
+            Outcome::Found(false) => Ok(()),
+            _ => Err(Error::sealed()),
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! Splits and changes of the replication factor with in-process nodes: what users hold stays valid.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use kvcore::api::{
+    self, Bytes, CallOptions, Change, Client, Expiry, Kind, Newcomer, Node, NodeOptions,
+    PartitionId, Rescale, RestoreOptions, Retune, ScalingStatus, ScanOptions, WatchOptions,
+};
+use kvcore::types::Token;
+use tempfile::tempdir;
+
+use crate::backups::{contents, online, patient, start};
+use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
+use crate::secure::long;
+use crate::watches::{next, open, thin};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn scaling(client: &Client) -> ScalingStatus {
+    client.scaling(long()).wait().unwrap()
+}
+
+fn leaves(client: &Client) -> Vec<u16> {
+    scaling(client).partitions.iter().map(|it| it.partition).collect()
+}
+
+fn split(client: &Client, partitions: &[u16]) {
+    for partition in partitions {
+        client.split(PartitionId(*partition), long()).wait().unwrap();
+        eventually("the split ends", || {
+            scaling(client).splits.is_empty() && !leaves(client).contains(partition)
+        });
+    }
+}
+
+fn rescale(client: &Client, change: impl FnOnce(&mut Rescale)) -> api::Result<api::Scaling> {
+    let mut rescale = Rescale::default();
+    change(&mut rescale);
+    client.rescale(rescale, long()).wait()
+}
+
+fn keys(prefix: &str, count: usize) -> Vec<Bytes> {
+    (0..count).map(|n| format!("{prefix}{n:04}").into()).collect()
+}
+
+fn puts(keys: &[Bytes], value: impl Into<Bytes>) -> Vec<Change> {
+    let value = value.into();
+    keys.iter().map(|key| Change::Put { key: key.clone(), value: value.clone() }).collect()
+}
+
+fn fill(client: &Client, keys: &[Bytes], value: impl Into<Bytes>) {
+    let results = client.batch(puts(keys, value), long()).wait().unwrap();
+    assert_eq!(results.into_iter().find_map(Result::err).map(|error| error.to_string()), None);
+}
+
+#[test]
+fn values_and_revisions_survive_splits_and_a_restart() {
+    let mut cluster = Cluster::start(3, 1, true);
+    let (client, early) = (thin(&cluster), thin(&cluster));
+    fill(&client, &keys("k", 200), "v");
+    let large = vec![7; api::limits::VALUE_BYTES];
+    client.put("large".into(), large.into(), long()).wait().unwrap();
+    let before = contents(&early);
+    split(&client, &[0, 1, 4]);
+    assert_eq!(leaves(&client), [3, 9, 10, 2]);
+    (0..3).for_each(|node| assert!(contents(&cluster.client(node)) == before));
+    cluster.stop(1);
+    cluster.restart(1);
+    cluster.settle();
+    assert!(contents(&cluster.client(1)) == before);
+
+    // The client that has been idle since before the splits still has their parent in its routes.
+    let mut revisions = BTreeSet::from_iter(before.values().map(|(_, revision)| *revision));
+    for (key, (_, revision)) in before.iter().take(40) {
+        let options = CallOptions { if_revision: Some(*revision), ..long() };
+        let new = early.put(key.clone(), "w".into(), options.clone()).wait().unwrap();
+        assert!(new > *revision && revisions.insert(new));
+        let stale = early.put(key.clone(), "x".into(), options).wait().unwrap_err();
+        assert_eq!(stale.kind(), Kind::Conflict);
+    }
+    cluster.close();
+}
+
+#[test]
+fn a_running_scan_returns_each_key_once() {
+    let cluster = Cluster::start(1, 2, false);
+    let (client, keys) = (thin(&cluster), keys("k", 3000));
+    keys.chunks(200).for_each(|some| fill(&client, some, vec![1; 4096]));
+    for (reverse, partitions) in [(false, [0, 2]), (true, [1, 3])] {
+        let options = ScanOptions { reverse, timeout: Some(PATIENCE), ..ScanOptions::default() };
+        let scan = client.scan(options).unwrap();
+        let page = || Vec::from_iter(scan.next().wait().unwrap().into_iter().map(|pair| pair.key));
+        let mut seen = page();
+        assert!(seen.len() < keys.len() / 2);
+        split(&cluster.client(0), &partitions);
+        seen.extend(std::iter::repeat_with(page).take_while(|page| !page.is_empty()).flatten());
+        if reverse {
+            seen.reverse();
+        }
+        assert!(seen == keys);
+    }
+    assert_eq!(client.count("k".into(), long()).wait().unwrap(), 3000);
+    assert_eq!(client.delete_prefix("k1".into(), false, long()).wait().unwrap(), 1000);
+    cluster.close();
+}
+
+#[test]
+fn watches_and_their_cursors_continue_across_splits() {
+    let cluster = Cluster::start(3, 1, false);
+    let (client, keys) = (thin(&cluster), keys("n", 16));
+    let all = open(&client, WatchOptions::prefix("n"));
+    let one = open(&client, WatchOptions::key(keys[5].clone()));
+    let mut cursors = vec![all.cursor()];
+    for (round, partitions) in [&[0][..], &[1, 3], &[]].into_iter().enumerate() {
+        for key in &keys {
+            client.increment(key.clone(), 1, long()).wait().unwrap();
+        }
+        let events = Vec::from_iter(keys.iter().map(|_| next(&all)));
+        assert!(events.iter().all(|event| event.value == Some((round + 1).to_string().into())));
+        assert_eq!(BTreeSet::from_iter(events.iter().map(|event| &event.key)).len(), keys.len());
+        assert_eq!(next(&one).value.unwrap(), (round + 1).to_string());
+        cursors.push(all.cursor());
+        split(&client, partitions);
+    }
+    for (rounds, cursor) in cursors.into_iter().enumerate().take(3) {
+        let mut options = WatchOptions::prefix("n");
+        options.cursor = Some(cursor);
+        let fresh = thin(&cluster);
+        let (watch, mut counts) = (open(&fresh, options), BTreeMap::new());
+        for event in (0..(3 - rounds) * keys.len()).map(|_| next(&watch)) {
+            let count = counts.entry(event.key).or_insert(rounds);
+            *count += 1;
+            assert_eq!(event.value.unwrap(), count.to_string());
+        }
+    }
+    cluster.close();
+}
+
+#[test]
+fn ttls_leases_and_locks_stay_in_force() {
+    let cluster = Cluster::start(1, 1, false);
+    let client = thin(&cluster);
+    let lease = client.lease(HOUR, long()).wait().unwrap();
+    for (prefix, expiry) in [("ttl", Expiry::After(HOUR)), ("leased", Expiry::Lease(lease.id()))] {
+        for key in keys(prefix, 16) {
+            client.put_with(key, "v".into(), expiry, None, long()).wait().unwrap();
+        }
+    }
+    let locks = keys("lock", 8).into_iter().map(|name| client.lock(name, HOUR, None));
+    let locks = Vec::from_iter(locks.map(|lock| lock.wait().unwrap()));
+    split(&cluster.client(0), &[0, 1, 2]);
+
+    for ttl in client.ttl_many(keys("ttl", 16), long()).wait().unwrap() {
+        assert!(ttl.unwrap().remaining.is_some_and(|left| left > HOUR / 2));
+    }
+    assert_eq!(client.count("leased".into(), long()).wait().unwrap(), 16);
+    lease.revoke().wait().unwrap();
+    eventually("the lease's keys go", || {
+        client.count("leased".into(), long()).wait().unwrap() == 0
+    });
+    for (name, lock) in keys("lock", 8).into_iter().zip(locks) {
+        let fenced = || {
+            client.put_with("guarded".into(), "v".into(), Expiry::Never, Some(lock.fence()), long())
+        };
+        assert!(client.try_lock(name.clone(), HOUR).wait().unwrap().is_none());
+        fenced().wait().unwrap();
+        assert!(lock.release().wait().unwrap());
+        assert!(client.lock(name, HOUR, None).wait().unwrap().token() > lock.token());
+        fenced().wait().unwrap_err();
+    }
+    for key in keys("ttl", 16) {
+        assert!(client.set_ttl(key, Some(Duration::from_secs(1)), long()).wait().unwrap());
+    }
+    eventually("the TTLs expire", || client.count("ttl".into(), long()).wait().unwrap() == 0);
+    cluster.close();
+}
+
+#[test]
+fn a_batch_stays_atomic_while_its_partition_splits() {
+    let cluster = Cluster::start(3, 1, false);
+    let (client, keys, done) = (thin(&cluster), keys("k", 12), AtomicBool::new(false));
+    fill(&client, &keys, "0");
+    std::thread::scope(|scope| {
+        let _end = End(&done);
+        let rounds = || (1..).take_while(|_| !done.load(Ordering::Relaxed));
+        let (cluster, keys) = (&cluster, &keys);
+        scope.spawn(move || {
+            let writer = thin(cluster);
+            rounds().for_each(|round: u64| fill(&writer, keys, round.to_string()));
+        });
+        for reader in [thin(cluster), cluster.client(1)] {
+            scope.spawn(move || {
+                for _ in rounds() {
+                    let found = reader.get_many(keys.clone(), long()).wait().unwrap();
+                    let values = found.into_iter().map(|entry| entry.unwrap().unwrap().value);
+                    assert_eq!(BTreeSet::from_iter(values).len(), 1);
+                }
+            });
+        }
+        split(&client, &[0, 1, 2]);
+    });
+    cluster.close();
+}
+
+#[test]
+fn a_batch_by_partition_is_sent_to_each_leaf() {
+    let cluster = Cluster::start(1, 1, false);
+    let (client, keys) = (thin(&cluster), keys("k", 32));
+    split(&client, &[0, 1]);
+    let requests = || metric(cluster.node(0), "requests_total{operation=\"batch\"}");
+    // The reply tells the client the new partitions.
+    fill(&client, &keys, "w");
+    assert_eq!(requests(), 1);
+    let results = client.batch_by_partition(puts(&keys, "v"), long()).wait().unwrap();
+    assert!(results.iter().all(Result::is_ok));
+    let found = client.get_many_by_partition(keys.clone(), long()).wait().unwrap();
+    assert!(found.into_iter().all(|entry| entry.unwrap().unwrap().value == "v"));
+    assert_eq!(requests(), 1 + 3);
+    cluster.close();
+}
+
+#[test]
+fn a_backup_of_a_split_cluster_restores_into_any_layout_and_salvage_reads_it() {
+    let dir = tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let node = start(Some(path("source")), Some(2)).unwrap();
+    let client = node.client().unwrap();
+    fill(&client, &keys("old", 100), "v");
+    split(&client, &[0, 3]);
+    fill(&client, &keys("new", 100), "w");
+    let before = contents(&client);
+    assert_eq!(client.backup(path("backup"), patient()).wait().unwrap().keys, 200);
+    node.close().unwrap();
+    assert_eq!(api::inspect(&path("source"), true).unwrap().findings, [""; 0]);
+    let salvage = api::salvage(&[path("source")]).unwrap();
+    assert_eq!(salvage.write(path("salvaged").into(), &|_| ()).unwrap().keys, 200);
+
+    for (file, partitions) in [("backup", &[][..]), ("salvaged", &[1, 4])] {
+        let target = start(None, Some(2)).unwrap();
+        let client = target.client().unwrap();
+        split(&client, partitions);
+        client.restore(path(file), online()).wait().unwrap();
+        assert!(contents(&client) == before, "{file}");
+        let newest = before.values().map(|(_, revision)| *revision).max().unwrap();
+        assert!(put(&client, "new0000", "x").unwrap() > newest);
+    }
+    api::restore(path("backup"), path("restored"), RestoreOptions::default()).wait().unwrap();
+    let restored = start(Some(path("restored")), None).unwrap();
+    assert!(contents(&restored.client().unwrap()) == before);
+}
+
+#[test]
+fn the_replication_factor_goes_down_and_up() {
+    let mut cluster = Cluster::start(4, 4, true);
+    let client = thin(&cluster);
+    fill(&client, &keys("k", 100), "v");
+    let before = contents(&client);
+    for factor in [1, 4] {
+        let settings = rescale(&client, |it| it.replication_factor = Some(factor)).unwrap();
+        assert_eq!(settings.replication_factor, factor);
+        eventually("each partition has that many replicas", || {
+            let placed =
+                scaling(&client).partitions.iter().all(|it| it.nodes.len() == usize::from(factor));
+            placed && client.ring().wait().unwrap().moves.is_empty()
+        });
+        assert!(contents(&client) == before);
+    }
+    let error = rescale(&client, |it| it.replication_factor = Some(0)).unwrap_err();
+    assert!(error.message().contains("replication_factor"), "{error}");
+    cluster.stop(0);
+    cluster.restart(0);
+    assert_eq!(cluster.node(0).status().wait().unwrap().replication_factor, 4);
+    cluster.close();
+}
+
+#[test]
+fn a_plan_previews_splits_and_a_pause_holds_them() {
+    let cluster = Cluster::start(1, 1, false);
+    let client = cluster.client(0);
+    assert!(!scaling(&client).settings.auto_split, "the cluster has an explicit partition count");
+    let mut change = Rescale::default();
+    change.auto_split = Some(true);
+    let newcomer = Newcomer::default();
+    let plan = client.plan_scaling(vec![newcomer], Vec::new(), change, long()).wait().unwrap();
+    assert_eq!(Vec::from_iter(plan.splits.iter().map(|it| it.partition)), [0, 1, 2]);
+
+    let pause = |paused| client.tune(Retune { paused: Some(paused), ..Retune::default() }, long());
+    pause(true).wait().unwrap();
+    client.rescale(change, long()).wait().unwrap();
+    let waiting = scaling(&client).splits.remove(0);
+    assert!(waiting.waiting_for.unwrap().contains("paused"));
+    pause(false).wait().unwrap();
+    eventually("the only node has two partitions", || leaves(&client) == [1, 2]);
+
+    rescale(&client, |it| it.split_size = Some(1 << 20)).unwrap();
+    let of_first = |key: &Bytes| Token::of(key).partition(2).0 == 0;
+    let keys = Vec::from_iter(keys("k", 200).into_iter().filter(of_first).take(24));
+    keys.chunks(1).for_each(|key| fill(&client, key, vec![1; 56 << 10]));
+    eventually("the large one splits", || leaves(&client) == [3, 4, 2]);
+    assert_eq!(client.split(PartitionId(900), long()).wait().unwrap_err().kind(), Kind::NotFound);
+    cluster.close();
+}
+
+#[test]
+fn splits_wait_for_the_upgrade_to_be_finalized() {
+    let mut options = NodeOptions::default();
+    options.feature_level = Some(5);
+    let dir = tempdir().unwrap();
+    options.data_dir = Some(dir.path().into());
+    let node = Node::start_with(options.clone()).wait().unwrap();
+    let client = node.client().unwrap();
+    put(&client, "key", "value").unwrap();
+    let error = client.split(PartitionId(0), long()).wait().unwrap_err();
+    assert!(error.kind() == Kind::Unsupported && error.message().contains("finalize"), "{error}");
+    node.close().unwrap();
+
+    options.feature_level = None;
+    let node = Node::start_with(options.clone()).wait().unwrap();
+    let client = node.client().unwrap();
+    eventually("it is finalized", || client.finalize_upgrade(long()).wait().is_ok());
+    assert!(!scaling(&client).settings.auto_split);
+    split(&client, &[0]);
+    node.close().unwrap();
+    let node = Node::start_with(options).wait().unwrap();
+    assert_eq!(leaves(&node.client().unwrap()).len(), 9);
+    assert_eq!(get(&node.client().unwrap(), "key").unwrap().unwrap(), "value");
+}
