@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 7
+#define DISTKV_API_VERSION 8
 
 /**
  * No error.
@@ -703,8 +703,8 @@ distkv_error *distkv_options_set_bootstrap(distkv_options *options,
                                            bool bootstrap);
 
 /**
- * Node: the number of partitions, a power of two from 1 to 4096; fixed at bootstrap. Default: 8 for a new
- * cluster, otherwise the cluster's value.
+ * Node: the number of partitions at bootstrap, a power of two from 1 to 4096. Setting it turns automatic splits
+ * off in a new cluster. Default: 8 for a new cluster, otherwise the cluster's value.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -712,8 +712,8 @@ distkv_error *distkv_options_set_partitions(distkv_options *options,
                                             uint32_t partitions);
 
 /**
- * Node: the number of replicas per partition, 1 to 9; fixed at bootstrap. Default: 3 for a new cluster,
- * otherwise the cluster's value.
+ * Node: the number of replicas per partition at bootstrap, 1 to 9; distkv_client_rescale changes it later.
+ * Default: 3 for a new cluster, otherwise the cluster's value.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
  */
@@ -1309,14 +1309,14 @@ int distkv_answers_consistency(const distkv_answers *answers,
 void distkv_answers_free(distkv_answers *answers);
 
 /**
- * Reads many keys. Keys of one partition are read from one point-in-time view, up to 4 MiB. Absent and
- * duplicate keys are allowed.
+ * Reads many keys. Keys of one root partition are read from one point-in-time view, up to 4 MiB; see
+ * distkv_options_set_by_partition. Absent and duplicate keys are allowed.
  *
  * @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
  *                call. May be NULL if `count` is 0.
  * @param count   How many keys: 0 to 10,000.
- * @param options Call options (timeout, consistency, prefer), NULL for the client's defaults. Read during the
- *                call only.
+ * @param options Call options (timeout, consistency, prefer, by_partition), NULL for the client's defaults. Read
+ *                during the call only.
  * @param answers Receives one result per key, in order, NULL on failure. Free it with distkv_answers_free.
  *                distkv_answers_error returns per-key errors, including DISTKV_TOO_LARGE for values that would
  *                take the total above 256 MiB.
@@ -1349,7 +1349,7 @@ distkv_future *distkv_client_get_many_async(const distkv_client *client,
  *                call. May be NULL if `count` is 0.
  * @param values  The value of each of them, 0 bytes to 8 MiB. Borrowed in the same way.
  * @param count   Number of pairs: 0 to 10,000, and 16 MiB in total, counting 64 bytes of overhead per pair.
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per key, in order, NULL on failure: distkv_answers_revision has the
  *                revision of its value, distkv_answers_error its error. Free it with distkv_answers_free.
  * @return As distkv_client_batch; DISTKV_INVALID_ARGUMENT also for an empty key. Thread-safe.
@@ -1405,13 +1405,13 @@ distkv_error *distkv_batch_delete(distkv_batch *batch, distkv_slice key);
 void distkv_batch_free(distkv_batch *batch);
 
 /**
- * Applies a batch, and blocks until each change is committed by a quorum. Changes within one partition are
- * applied atomically and in order. A batch is not atomic across partitions. Conditions, TTLs, leases and fences
- * need distkv_client_commit.
+ * Applies a batch, and blocks until each change is committed by a quorum. Changes within one root partition are
+ * applied atomically and in order; see distkv_options_set_by_partition. A batch is not atomic across root
+ * partitions. Conditions, TTLs, leases and fences need distkv_client_commit.
  *
  * @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added
  *                to, sent again, or freed.
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
  * @param answers Receives one result per change, in order, NULL on failure: distkv_answers_revision has the
  *                revision of a put, distkv_answers_existed whether a deleted key existed, distkv_answers_error
  *                any error. Free it with distkv_answers_free.
@@ -2609,6 +2609,142 @@ distkv_error *distkv_client_tune(const distkv_client *client,
 distkv_future *distkv_client_tune_async(const distkv_client *client, const distkv_options *options);
 
 /**
+ * Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one current
+ * partition are atomic. By default the keys of one root partition (one that the cluster was created with) are,
+ * which costs a transaction once it has split. Default: false. Since API version 8.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+ */
+distkv_error *distkv_options_set_by_partition(distkv_options *options,
+                                              bool by_partition);
+
+/**
+ * Scaling: the new number of replicas per partition, 1 to 9. distkv_options_set_replication_factor does not
+ * affect a running cluster. Default: unchanged. Since API version 8.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+ */
+distkv_error *distkv_options_set_target_replication_factor(distkv_options *options,
+                                                           uint32_t replication_factor);
+
+/**
+ * Scaling: whether partitions split automatically. Default: unchanged (true in a new cluster, unless it was
+ * created with a partition count or below feature level 6). Since API version 8.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+ */
+distkv_error *distkv_options_set_auto_split(distkv_options *options,
+                                            bool auto_split);
+
+/**
+ * Scaling: the stored bytes above which a partition splits automatically, 1 MiB to 1 TiB. Default: unchanged
+ * (1 GiB in a new cluster). Since API version 8.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
+ */
+distkv_error *distkv_options_set_split_size(distkv_options *options,
+                                            uint64_t bytes);
+
+/**
+ * Returns the scaling settings, each partition with its load, and the running and waiting splits, as a JSON
+ * object {"roots", "settings", "partitions": [{"partition", "root", "share", "leader", "nodes", "bytes",
+ * "requests_per_second", "hot"}], "splits": [{"partition", "into", "stage", "waiting_for", "bytes", "copied"}]};
+ * later versions may add fields. The stage is "waiting", "copying" or "finishing". Since API version 8.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json    Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+ *                distkv_bytes_free.
+ * @return As distkv_client_ring_json. Thread-safe.
+ */
+distkv_error *distkv_client_scaling_json(const distkv_client *client,
+                                         const distkv_options *options,
+                                         distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_scaling_json, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_scaling_json_async(const distkv_client *client,
+                                                const distkv_options *options);
+
+/**
+ * Changes the replication factor or the settings for splits: whichever of
+ * distkv_options_set_target_replication_factor, _auto_split and _split_size was set in the options. Replicas are
+ * then added or removed one at a time; distkv_client_ring_json shows progress. Since API version 8.
+ *
+ * @param options What to change, and the call options (timeout); NULL changes nothing. Read during the call
+ *                only.
+ * @param json    Receives the resulting settings, a JSON object {"replication_factor", "auto_split",
+ *                "split_size"} to which later versions may add fields, in UTF-8 and not NUL-terminated; NULL on
+ *                failure. Free it with distkv_bytes_free. May be NULL.
+ * @return As distkv_client_leave; DISTKV_INVALID_ARGUMENT for a setting out of range, DISTKV_UNSUPPORTED below
+ * feature level 6. Thread-safe.
+ */
+distkv_error *distkv_client_rescale(const distkv_client *client,
+                                    const distkv_options *options,
+                                    distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_rescale, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_rescale_async(const distkv_client *client,
+                                           const distkv_options *options);
+
+/**
+ * Splits a partition in two. Returns once the request is committed; distkv_client_scaling_json shows progress.
+ * Does nothing if the partition has split already. Partitions cannot be merged. Since API version 8.
+ *
+ * @param partition The partition's number.
+ * @param options   Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return As distkv_client_leave; DISTKV_NOT_FOUND if there is no such partition, DISTKV_INVALID_ARGUMENT if it
+ * cannot be split further, DISTKV_UNSUPPORTED below feature level 6. Thread-safe.
+ */
+distkv_error *distkv_client_split(const distkv_client *client,
+                                  uint32_t partition,
+                                  const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_split, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
+ */
+distkv_future *distkv_client_split_async(const distkv_client *client,
+                                         uint32_t partition,
+                                         const distkv_options *options);
+
+/**
+ * Like distkv_client_plan_json, but also assumes the settings that distkv_client_rescale would apply with these
+ * options. Changes nothing. The JSON object has one more field, "splits": [{"partition", "into", "reason",
+ * "bytes"}], with the splits that precede the moves. The reason is "requested", "size" or "nodes". Since API
+ * version 8.
+ *
+ * @param with    As for distkv_client_plan_json.
+ * @param without As for distkv_client_plan_json.
+ * @param options The settings to assume, and the call options (timeout). May be NULL. Read during the call only.
+ * @param json    Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
+ *                distkv_bytes_free.
+ * @return As distkv_client_plan_json and distkv_client_rescale. Thread-safe.
+ */
+distkv_error *distkv_client_plan_scaling_json(const distkv_client *client,
+                                              const char *with,
+                                              const char *without,
+                                              const distkv_options *options,
+                                              distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_plan_scaling_json, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_plan_scaling_json_async(const distkv_client *client,
+                                                     const char *with,
+                                                     const char *without,
+                                                     const distkv_options *options);
+
+/**
  * Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
@@ -3067,8 +3203,9 @@ distkv_error *distkv_future_get_answers(const distkv_future *future,
 /**
  * Takes the result of distkv_client_status_json_async, distkv_client_members_json_async,
  * distkv_client_ring_json_async, distkv_client_plan_json_async, distkv_client_access_list_json_async,
- * distkv_client_tune_async, distkv_client_backup_async, distkv_client_restore_async, distkv_restore_async or
- * distkv_verify_backup_async. Blocks until the future is complete.
+ * distkv_client_tune_async, distkv_client_scaling_json_async, distkv_client_rescale_async,
+ * distkv_client_plan_scaling_json_async, distkv_client_backup_async, distkv_client_restore_async,
+ * distkv_restore_async or distkv_verify_backup_async. Blocks until the future is complete.
  *
  * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
  *             distkv_bytes_free.

@@ -36,6 +36,7 @@
 #include "distkv/log.hpp"
 #include "distkv/node.hpp"
 #include "distkv/options.hpp"
+#include "distkv/scaling.hpp"
 #include "distkv/scan.hpp"
 #include "distkv/transaction.hpp"
 #include "distkv/watch.hpp"

@@ -92,6 +92,18 @@ std::vector<distkv_slice> to_slices(const Keys &keys)
     return slices;
 }
 
+/// The keys and the values of pairs.
+template <class Pairs>
+std::pair<std::vector<distkv_slice>, std::vector<distkv_slice>> to_columns(const Pairs &pairs)
+{
+    std::vector<distkv_slice> keys, values;
+    for (const auto &[key, value] : pairs) {
+        keys.push_back(slice(key));
+        values.push_back(slice(value));
+    }
+    return {std::move(keys), std::move(values)};
+}
+
 using shared_answers = std::shared_ptr<distkv_answers>;
 
 inline value value_at(const shared_answers &from, std::size_t i)

@@ -23,6 +23,7 @@
 #include "error.hpp"
 #include "future.hpp"
 #include "options.hpp"
+#include "scaling.hpp"
 #include "scan.hpp"
 #include "settings.hpp"
 #include "transaction.hpp"
@@ -32,11 +33,13 @@ namespace distkv {
 /// A client: the verbs, over a node in this process (node::client) or over the network. Keys have 1 byte to 16 KiB,
 /// values up to 8 MiB. A change is safe on a majority of the key's replicas when its call returns.
 /// The methods for users, roles and tokens are in access.hpp; transact, commit and increment in transaction.hpp;
-/// those for TTLs, leases, locks, elections and watches in coordination.hpp; backup and restore in backup.hpp.
+/// those for TTLs, leases, locks, elections and watches in coordination.hpp; backup and restore in backup.hpp;
+/// splits, the replication factor and the _by_partition forms of multi-key calls in scaling.hpp.
 class client : public detail::access_methods<client>,
                public detail::transaction_methods<client>,
                public detail::coordination_methods<client>,
-               public detail::backup_methods<client> {
+               public detail::backup_methods<client>,
+               public detail::scaling_methods<client> {
 public:
     /// Connects to a cluster, and blocks until a member has answered. `endpoints` are members to ask, "HOST:PORT",
     /// several separated by commas. The timeout (default: 5 s) is also that of the client's calls.
@@ -162,7 +165,7 @@ public:
     }
 
     /// The values of many keys: a list in braces, or a range of what makes a slice, such as std::vector<std::string>.
-    /// Those of one partition are of one moment, as far as they take no more than 4 MiB.
+    /// Those of one root partition are of one moment, as far as they take no more than 4 MiB.
     template <class Keys = std::initializer_list<slice>>
     result<answers<std::optional<value>>> get_many(const Keys &keys, const read_options &options = {}) const
     {
@@ -190,7 +193,7 @@ public:
     result<answers<std::uint64_t>> put_many(const Pairs &pairs, time_limit timeout = {}) const
     {
         const auto &all = detail::kept(pairs);
-        auto [keys, values] = to_columns(all);
+        auto [keys, values] = detail::to_columns(all);
         distkv_answers *put = nullptr;
         distkv_error *failure = detail::settings(timeout).call([&, &keys = keys, &values = values](auto *settings) {
             return distkv_client_put_many(handle(), keys.data(), values.data(), keys.size(), settings, &put);
@@ -201,15 +204,15 @@ public:
     future<answers<std::uint64_t>> put_many_async(const Pairs &pairs, time_limit timeout = {}) const
     {
         const auto &all = detail::kept(pairs);
-        auto [keys, values] = to_columns(all);
+        auto [keys, values] = detail::to_columns(all);
         return detail::begin(
             timeout, detail::take_answers<std::uint64_t>, [&, &keys = keys, &values = values](auto *settings) {
                 return distkv_client_put_many_async(handle(), keys.data(), values.data(), keys.size(), settings);
             });
     }
 
-    /// Makes the changes of a batch. Those to keys of one partition are made as one step, all of them or none;
-    /// partitions are independent of each other. The batch stays as it is.
+    /// Makes the changes of a batch. Those to keys of one root partition are made as one step, all of them or none;
+    /// root partitions are independent of each other. The batch stays as it is.
     result<answers<change>> batch(const distkv::batch &changes, time_limit timeout = {}) const
     {
         distkv_answers *made = nullptr;
@@ -379,18 +382,6 @@ public:
     distkv_client *handle() const noexcept { return handle_.get(); }
 
 private:
-    /// The keys and the values of pairs.
-    template <class Pairs>
-    static std::pair<std::vector<distkv_slice>, std::vector<distkv_slice>> to_columns(const Pairs &pairs)
-    {
-        std::vector<distkv_slice> keys, values;
-        for (const auto &[key, value] : pairs) {
-            keys.push_back(slice(key));
-            values.push_back(slice(value));
-        }
-        return {std::move(keys), std::move(values)};
-    }
-
     /// The function of an update, as the C interface calls it.
     template <class Change>
     struct updating {

@@ -153,6 +153,18 @@ struct tuning {
     time_limit timeout = {};
 };
 
+/// The settings that client::rescale changes and client::plan_scaling_json assumes. Unset ones keep their value.
+struct scaling_options {
+    /// Replicas of each partition: 1 to 9.
+    std::optional<std::uint32_t> replication_factor = {};
+    /// Whether partitions split automatically.
+    std::optional<bool> auto_split = {};
+    /// The stored bytes above which a partition splits automatically: 1 MiB to 1 TiB.
+    std::optional<std::uint64_t> split_size = {};
+    /// The timeout of the call.
+    time_limit timeout = {};
+};
+
 /// The options of client::backup.
 struct backup_options {
     /// The rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB.

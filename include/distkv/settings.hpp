@@ -140,6 +140,13 @@ public:
         }
         set(distkv_options_set_max_dead_fraction, tuning.max_dead_fraction);
     }
+    settings(const scaling_options &options)
+    {
+        within(options.timeout);
+        set(distkv_options_set_target_replication_factor, options.replication_factor);
+        set(distkv_options_set_auto_split, options.auto_split);
+        set(distkv_options_set_split_size, options.split_size);
+    }
     settings(const backup_options &options)
     {
         within(options.timeout);
@@ -158,6 +165,13 @@ public:
     {
         distkv_error_free(refused_);
         distkv_options_free(options_);
+    }
+
+    /// Adds distkv_options_set_by_partition.
+    settings &&by_partition() &&
+    {
+        flag(distkv_options_set_by_partition, true);
+        return std::move(*this);
     }
 
     /// Makes a call with them that returns an error or NULL, unless a setting was refused.

@@ -63,6 +63,7 @@ from ._native import (
     verify_backup,
 )
 from ._ring import Move, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, Ring, Tuning
+from ._scaling import PartitionStatus, PlannedSplit, Scaling, ScalingPlan, ScalingStatus, SplitStatus
 from ._status import Member, Status
 
 __all__ = [
@@ -92,14 +93,20 @@ __all__ = [
     "NodeLoad",
     "NotFoundError",
     "OverloadedError",
+    "PartitionStatus",
     "PermissionDeniedError",
     "Plan",
     "PlannedLoad",
     "PlannedMove",
+    "PlannedSplit",
     "Ring",
     "RoleInfo",
+    "Scaling",
+    "ScalingPlan",
+    "ScalingStatus",
     "Scan",
     "SessionExpiredError",
+    "SplitStatus",
     "Status",
     "StorageFullError",
     "TimeoutError",

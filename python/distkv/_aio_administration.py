@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any, cast
 
 from ._ring import Newcomer, Plan, Ring, Tuning
+from ._scaling import Scaling, ScalingPlan, ScalingStatus
 from ._status import Member, Status
 from ._types import Duration, Size
 
@@ -72,3 +73,46 @@ class AdministrationMethods:
             timeout=timeout,
         )
         return cast(Tuning, await tuning)
+
+    async def scaling(self, *, timeout: Duration | None = None) -> ScalingStatus:
+        """The scaling settings, each partition with its load, and the running and waiting splits."""
+        return cast(ScalingStatus, await self._client.scaling(timeout=timeout))
+
+    async def rescale(
+        self,
+        *,
+        replication_factor: int | None = None,
+        auto_split: bool | None = None,
+        split_size: Size | None = None,
+        timeout: Duration | None = None,
+    ) -> Scaling:
+        """Changes the replication factor or the settings for splits, and returns the resulting settings."""
+        settings = self._client.rescale(
+            replication_factor=replication_factor, auto_split=auto_split, split_size=split_size, timeout=timeout
+        )
+        return cast(Scaling, await settings)
+
+    async def split(self, partition: int, *, timeout: Duration | None = None) -> None:
+        """Splits a partition in two. Returns once the request is committed."""
+        await self._client.split(partition, timeout=timeout)
+
+    async def plan_scaling(
+        self,
+        *,
+        with_nodes: Sequence[Newcomer] = (),
+        without_nodes: Sequence[str] = (),
+        replication_factor: int | None = None,
+        auto_split: bool | None = None,
+        split_size: Size | None = None,
+        timeout: Duration | None = None,
+    ) -> ScalingPlan:
+        """Like `plan`, but also assumes these settings, and lists the splits that precede the moves."""
+        plan = self._client.plan_scaling(
+            with_nodes=with_nodes,
+            without_nodes=without_nodes,
+            replication_factor=replication_factor,
+            auto_split=auto_split,
+            split_size=split_size,
+            timeout=timeout,
+        )
+        return cast(ScalingPlan, await plan)

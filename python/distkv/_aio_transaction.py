@@ -12,7 +12,8 @@ from ._native import Check
 from ._types import Duration
 
 if TYPE_CHECKING:
-    from ._native import _Bytes, _Consistency, _Fence, _Lease, _Prefer, _Write
+    from ._native import _Bytes, _Fence, _Lease, _Write
+    from ._types import _Consistency, _Prefer
 
 _T = TypeVar("_T")
 

@@ -16,9 +16,10 @@ from ._backup import BackupInfo
 from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._ring import Newcomer, Plan, Ring, Tuning
+from ._scaling import Scaling, ScalingPlan, ScalingStatus
 from ._settings import ClientSettings, Settings
 from ._status import Member, Status
-from ._types import Addresses, Duration, FilePath, Size
+from ._types import Addresses, Duration, FilePath, Size, _Consistency, _Prefer
 
 __all__ = [
     "CLIENT_SETTINGS",
@@ -51,8 +52,6 @@ __all__ = [
 ]
 
 _Bytes: TypeAlias = Buffer | str
-_Consistency: TypeAlias = Literal["linearizable", "lease", "stale"]
-_Prefer: TypeAlias = Literal["leader", "nearest"]
 _Change: TypeAlias = tuple[Literal["put"], _Bytes, _Bytes] | tuple[Literal["delete"], _Bytes]
 _Lease: TypeAlias = Lease | _AsyncLease | int
 _Fence: TypeAlias = Lock | _AsyncLock | Fence
@@ -210,19 +209,18 @@ class Client(MutableMapping[bytes, bytes]):
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
+        by_partition: bool = False,
         timeout: Duration | None = None,
     ) -> dict[bytes, bytes | None]: ...
     def put_many(
         self,
         mapping_or_pairs: Mapping[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]],
         *,
+        by_partition: bool = False,
         timeout: Duration | None = None,
     ) -> dict[bytes, int]: ...
     def batch(
-        self,
-        changes: Iterable[_Change],
-        *,
-        timeout: Duration | None = None,
+        self, changes: Iterable[_Change], *, by_partition: bool = False, timeout: Duration | None = None
     ) -> list[int | bool]: ...
     @overload
     def scan(
@@ -254,12 +252,7 @@ class Client(MutableMapping[bytes, bytes]):
     ) -> Scan[bytes]: ...
     @overload  # type: ignore[override]  # the keyword `timeout` is not a key
     def update(
-        self,
-        /,
-        key: _Bytes,
-        change: Callable[[bytes | None], _Bytes | None],
-        *,
-        timeout: Duration | None = None,
+        self, /, key: _Bytes, change: Callable[[bytes | None], _Bytes | None], *, timeout: Duration | None = None
     ) -> int | None: ...
     @overload
     def update(
@@ -341,11 +334,7 @@ class Client(MutableMapping[bytes, bytes]):
     def members(self) -> list[Member]: ...
     def ring(self) -> Ring: ...
     def plan(
-        self,
-        *,
-        with_nodes: Sequence[Newcomer] = (),
-        without_nodes: Sequence[str] = (),
-        timeout: Duration | None = None,
+        self, *, with_nodes: Sequence[Newcomer] = (), without_nodes: Sequence[str] = (), timeout: Duration | None = None
     ) -> Plan: ...
     def leave(self, node: str, *, timeout: Duration | None = None) -> None: ...
     def remove(self, node: str, *, force: bool = False, timeout: Duration | None = None) -> None: ...
@@ -363,6 +352,26 @@ class Client(MutableMapping[bytes, bytes]):
         max_dead_fraction: float | None = None,
         timeout: Duration | None = None,
     ) -> Tuning: ...
+    def scaling(self, *, timeout: Duration | None = None) -> ScalingStatus: ...
+    def rescale(
+        self,
+        *,
+        replication_factor: int | None = None,
+        auto_split: bool | None = None,
+        split_size: Size | None = None,
+        timeout: Duration | None = None,
+    ) -> Scaling: ...
+    def split(self, partition: int, *, timeout: Duration | None = None) -> None: ...
+    def plan_scaling(
+        self,
+        *,
+        with_nodes: Sequence[Newcomer] = (),
+        without_nodes: Sequence[str] = (),
+        replication_factor: int | None = None,
+        auto_split: bool | None = None,
+        split_size: Size | None = None,
+        timeout: Duration | None = None,
+    ) -> ScalingPlan: ...
     def add_user(self, user: str, *, timeout: Duration | None = None) -> None: ...
     def remove_user(self, user: str, *, timeout: Duration | None = None) -> None: ...
     def add_role(self, role: str, *, timeout: Duration | None = None) -> None: ...

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import Any, get_args, get_origin
 
-from . import _access, _backup, _ring, _status
+from . import _access, _backup, _ring, _scaling, _status
 
-_CLASSES = vars(_access) | vars(_backup) | vars(_ring) | vars(_status)
+_CLASSES = vars(_access) | vars(_backup) | vars(_ring) | vars(_scaling) | vars(_status)
 
 # Fields whose name or unit differs from the JSON form.
 _READERS: dict[str, Callable[[Any], Any]] = {

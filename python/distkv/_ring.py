@@ -71,7 +71,7 @@ class Ring:
     partitions: int
     """Partitions of the cluster."""
     replication_factor: int
-    """The replication factor the cluster was founded with."""
+    """The current replication factor."""
     nodes: tuple[NodeLoad, ...]
     """The members, by their ids."""
     moves: tuple[Move, ...]

@@ -20,7 +20,7 @@ class Status:
     partitions: int
     """Partitions of the cluster."""
     replication_factor: int
-    """The replication factor the cluster was founded with."""
+    """The current replication factor."""
     replicas: int
     """Replicas the node holds."""
     leaders: int

@@ -175,24 +175,31 @@ class Client(
         *,
         consistency: _Consistency = "linearizable",
         prefer: _Prefer = "leader",
+        by_partition: bool = False,
         timeout: Duration | None = None,
     ) -> dict[bytes, bytes | None]:
         """The values of many keys in one call, by key."""
-        got = self._client.get_many(keys, consistency=consistency, prefer=prefer, timeout=timeout)
+        got = self._client.get_many(
+            keys, consistency=consistency, prefer=prefer, by_partition=by_partition, timeout=timeout
+        )
         return cast(dict[bytes, bytes | None], await got)
 
     async def put_many(
         self,
         mapping_or_pairs: Mapping[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]],
         *,
+        by_partition: bool = False,
         timeout: Duration | None = None,
     ) -> dict[bytes, int]:
         """Sets the values of many keys in one call; their new revisions, by key."""
-        return cast(dict[bytes, int], await self._client.put_many(mapping_or_pairs, timeout=timeout))
+        put = self._client.put_many(mapping_or_pairs, by_partition=by_partition, timeout=timeout)
+        return cast(dict[bytes, int], await put)
 
-    async def batch(self, changes: Iterable[_Change], *, timeout: Duration | None = None) -> list[int | bool]:
-        """Makes many changes in one call, atomically within each partition."""
-        return cast(list[int | bool], await self._client.batch(changes, timeout=timeout))
+    async def batch(
+        self, changes: Iterable[_Change], *, by_partition: bool = False, timeout: Duration | None = None
+    ) -> list[int | bool]:
+        """Makes many changes in one call, atomically within each root partition, or each current one."""
+        return cast(list[int | bool], await self._client.batch(changes, by_partition=by_partition, timeout=timeout))
 
     async def delete(
         self,

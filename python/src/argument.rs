@@ -43,9 +43,9 @@ macro_rules! by_type {
 }
 
 by_type! {
-    allow_all by consistency copy data_dir force id if_absent if_revision initial keys_only limit mark_synced
-    max_dead_fraction moves_per_node node partition partitions path paused permission prefer replication_factor
-    reverse revision revision_floor role shared user with_nodes without_nodes
+    allow_all auto_split by by_partition consistency copy data_dir force id if_absent if_revision initial keys_only
+    limit mark_synced max_dead_fraction moves_per_node node partition partitions path paused permission prefer
+    replication_factor reverse revision revision_floor role shared user with_nodes without_nodes
 }
 
 fn optional<T>(
@@ -78,6 +78,10 @@ pub fn rate(given: &Bound<'_, PyAny>) -> PyResult<Option<i64>> {
 
 pub fn move_rate(given: &Bound<'_, PyAny>) -> PyResult<Option<i64>> {
     optional("move_rate", given, |given| convert::size("move_rate", given))
+}
+
+pub fn split_size(given: &Bound<'_, PyAny>) -> PyResult<Option<i64>> {
+    optional("split_size", given, |given| convert::size("split_size", given))
 }
 
 pub fn endpoints(given: &Bound<'_, PyAny>) -> PyResult<String> {

@@ -1,5 +1,6 @@
 //! The methods of `distkv.Client` that read or write many keys in one call.
 
+use kvcore::api::{self, CallOptions, Change, Changed, Op, Result};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
@@ -10,9 +11,9 @@ use crate::{argument, convert, many};
 #[pymethods]
 impl Client {
     /// The values of many keys, of any iterable, in one call: a dict from each key, as bytes, in the order
-    /// asked, to its value, or None if it is absent. Those of one partition are of one moment, as far as they take
-    /// no more than 4 MiB. 10,000 keys
-    /// and 256 MiB of values at most. `consistency` and `prefer` are as for `get`.
+    /// asked, to its value, or None if it is absent. The keys of one root partition are read at one moment, up
+    /// to 4 MiB; with `by_partition`, only those of one current partition (see `batch`). 10,000 keys and 256 MiB
+    /// of values at most. `consistency` and `prefer` are as for `get`.
     ///
     ///     >>> db["a"] = "1"
     ///     >>> db.get_many(["a", "b"])
@@ -20,13 +21,14 @@ impl Client {
     ///
     /// If some keys fail, the first failure in their order is raised. Its `answers` is that dict, with an
     /// exception in place of each value that could not be had.
-    #[pyo3(signature = (keys, *, consistency="linearizable", prefer="leader", timeout=None))]
+    #[pyo3(signature = (keys, *, consistency="linearizable", prefer="leader", by_partition=false, timeout=None))]
     fn get_many<'py>(
         &self,
         py: Python<'py>,
         keys: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = argument::consistency)] consistency: &str,
         #[pyo3(from_py_with = argument::prefer)] prefer: &str,
+        #[pyo3(from_py_with = argument::by_partition)] by_partition: bool,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -35,7 +37,10 @@ impl Client {
             let asked = keys.clone();
             self.call(
                 py,
-                move |client| client.get_many(asked, options),
+                move |client| match by_partition {
+                    true => client.get_many_by_partition(asked, options),
+                    false => client.get_many(asked, options),
+                },
                 move |py, answers| {
                     let answers = many::by_key(py, &keys, answers, |entry| match entry {
                         Some(entry) => Ok(PyBytes::new(py, &entry.value).into_any()),
@@ -48,8 +53,7 @@ impl Client {
     }
 
     /// Sets the values of many keys, of a mapping or an iterable of pairs, in one call: a dict from each key,
-    /// as bytes, to its new revision. It is atomic within each partition only, as `batch`, and has the same
-    /// limits.
+    /// as bytes, to its new revision. Atomicity, `by_partition` and the limits are as for `batch`.
     ///
     ///     >>> list(db.put_many({"a": "1", "b": "2"}))
     ///     [b'a', b'b']
@@ -58,22 +62,24 @@ impl Client {
     ///
     /// If some keys fail, the first failure in their order is raised. Its `answers` is that dict, with an
     /// exception in place of each revision that there is none of.
-    #[pyo3(signature = (mapping_or_pairs, *, timeout=None))]
+    #[pyo3(signature = (mapping_or_pairs, *, by_partition=false, timeout=None))]
     fn put_many<'py>(
         &self,
         py: Python<'py>,
         mapping_or_pairs: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::by_partition)] by_partition: bool,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let pairs = many::pairs(mapping_or_pairs)?;
             let options = convert::options(py, timeout)?;
             let keys: Vec<_> = pairs.iter().map(|(key, _)| key.clone()).collect();
+            let puts = pairs.into_iter().map(|(key, value)| Change::Put { key, value }).collect();
             self.call(
                 py,
-                move |client| client.put_many(pairs, options),
+                move |client| apply(client, puts, by_partition, options),
                 move |py, answers| {
-                    let show = |revision: u64| Ok(revision.into_pyobject(py)?.into_any());
+                    let show = |changed| many::changed(py, changed);
                     object(py, many::by_key(py, &keys, answers, show)?)
                 },
             )
@@ -84,9 +90,12 @@ impl Client {
     /// revision for each put, and for each delete whether the key existed. 10,000
     /// changes and 16 MiB at most. For conditions, or atomicity across partitions, use `commit`.
     ///
-    /// It is atomic within each partition only. Which keys share a partition is up to distkv: the changes to
+    /// It is atomic within each root partition only. Which keys share one is up to distkv: the changes to
     /// them are made in their order and as one step, all or none, and nobody sees a part. Changes to other
     /// partitions are steps of their own, seen one by one; some may be made and others not.
+    ///
+    /// A root partition is one that the cluster was created with. Once it has split, keeping its changes atomic
+    /// costs a transaction. `by_partition` avoids that: only the changes to one current partition are atomic.
     ///
     ///     >>> revision, existed = db.batch([("put", "a", "1"), ("delete", "b")])
     ///     >>> revision > 0, existed
@@ -94,11 +103,12 @@ impl Client {
     ///
     /// If some changes fail, the first failure in their order is raised. Its `answers` is that list, with
     /// an exception in place of what each change that failed would have come to.
-    #[pyo3(signature = (changes, *, timeout=None))]
+    #[pyo3(signature = (changes, *, by_partition=false, timeout=None))]
     fn batch<'py>(
         &self,
         py: Python<'py>,
         changes: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::by_partition)] by_partition: bool,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -106,12 +116,24 @@ impl Client {
             let options = convert::options(py, timeout)?;
             self.call(
                 py,
-                move |client| client.batch(changes, options),
+                move |client| apply(client, changes, by_partition, options),
                 |py, answers| {
                     let answers = many::in_order(py, answers, |changed| many::changed(py, changed));
                     object(py, answers?)
                 },
             )
         })
+    }
+}
+
+fn apply(
+    client: &api::Client,
+    changes: Vec<Change>,
+    by_partition: bool,
+    options: CallOptions,
+) -> Op<Vec<Result<Changed>>> {
+    match by_partition {
+        true => client.batch_by_partition(changes, options),
+        false => client.batch(changes, options),
     }
 }

@@ -40,6 +40,7 @@ mod opening;
 mod prefix;
 mod program;
 mod ring;
+mod scaling;
 mod scan;
 mod settings;
 mod thread_exit;

@@ -85,6 +85,7 @@ def test_sizes_may_have_units(tmp_path):
         assert db.backup(tmp_path / "backup", rate="1GiB").keys == 1
         for name, call in [
             ("move_rate", lambda: db.tune(move_rate="fast")),
+            ("split_size", lambda: db.rescale(split_size="large")),
             ("rate", lambda: db.backup(tmp_path / "refused", rate="-1MiB")),
             ("log_budget", lambda: distkv.Node(log_budget="")),
         ]:

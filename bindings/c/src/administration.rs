@@ -139,8 +139,7 @@ fn plan(
     options: *const distkv_options,
 ) -> Result<Op<Plan>> {
     let client = distkv_client::get(client)?;
-    let with = list(bytes::text_if_any(with, "with")?, newcomer)?;
-    let without = list(bytes::text_if_any(without, "without")?, str::parse)?;
+    let (with, without) = membership_change(with, without)?;
     Ok(client.plan(with, without, distkv_options::for_call(options)))
 }
 
@@ -259,9 +258,7 @@ fn transfer(
     options: *const distkv_options,
 ) -> Result<Op<()>> {
     let client = distkv_client::get(client)?;
-    let partition = u16::try_from(partition).map(PartitionId).map_err(|_| {
-        Error::new(Kind::NotFound, "no such partition").with("partition", partition)
-    })?;
+    let partition = partition_id(partition)?;
     Ok(client.transfer(partition, node_id(node)?, distkv_options::for_call(options)))
 }
 
@@ -313,15 +310,7 @@ pub extern "C" fn distkv_client_tune(
     options: *const distkv_options,
     json: *mut *mut distkv_bytes,
 ) -> *mut distkv_error {
-    guard::call(|| {
-        let wanted = !json.is_null();
-        let out = Out::optional(json, ptr::null_mut());
-        let tuning = guard::wait(|| tune(client, options))?;
-        if wanted {
-            out.set(handles::give(distkv_bytes::new(write(tuning)?)));
-        }
-        Ok(())
-    })
+    optional_report(json, || tune(client, options))
 }
 
 /// Asynchronous form of distkv_client_tune, with the same arguments.
@@ -352,6 +341,22 @@ pub(crate) fn report<T: serde::Serialize + Send + 'static>(
     })
 }
 
+/// Like [`report`], but `json` may be null.
+pub(crate) fn optional_report<T: serde::Serialize + Send + 'static>(
+    json: *mut *mut distkv_bytes,
+    ask: impl FnOnce() -> Result<Op<T>>,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let wanted = !json.is_null();
+        let out = Out::optional(json, ptr::null_mut());
+        let answer = guard::wait(ask)?;
+        if wanted {
+            out.set(handles::give(distkv_bytes::new(write(answer)?)));
+        }
+        Ok(())
+    })
+}
+
 pub(crate) fn write<T: serde::Serialize>(value: T) -> Result<Bytes> {
     serde_json::to_vec(&value)
         .map(Bytes::from)
@@ -360,6 +365,21 @@ pub(crate) fn write<T: serde::Serialize>(value: T) -> Result<Bytes> {
 
 fn node_id(node: *const c_char) -> Result<NodeId> {
     bytes::text(node, "node")?.parse()
+}
+
+pub(crate) fn partition_id(partition: u32) -> Result<PartitionId> {
+    u16::try_from(partition)
+        .map(PartitionId)
+        .map_err(|_| Error::new(Kind::NotFound, "no such partition").with("partition", partition))
+}
+
+/// Parses the nodes that a plan adds and removes.
+pub(crate) fn membership_change(
+    with: *const c_char,
+    without: *const c_char,
+) -> Result<(Vec<Newcomer>, Vec<NodeId>)> {
+    let with = list(bytes::text_if_any(with, "with")?, newcomer)?;
+    Ok((with, list(bytes::text_if_any(without, "without")?, str::parse)?))
 }
 
 /// The parts of a text that are separated by commas.

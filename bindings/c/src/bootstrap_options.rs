@@ -27,8 +27,8 @@ pub extern "C" fn distkv_options_set_bootstrap(
     set(options, |options| options.settings.set("bootstrap", bootstrap))
 }
 
-/// Node: the number of partitions, a power of two from 1 to 4096; fixed at bootstrap. Default: 8 for a new
-/// cluster, otherwise the cluster's value.
+/// Node: the number of partitions at bootstrap, a power of two from 1 to 4096. Setting it turns automatic splits
+/// off in a new cluster. Default: 8 for a new cluster, otherwise the cluster's value.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]
@@ -39,8 +39,8 @@ pub extern "C" fn distkv_options_set_partitions(
     set(options, |options| options.settings.set("partitions", partitions))
 }
 
-/// Node: the number of replicas per partition, 1 to 9; fixed at bootstrap. Default: 3 for a new cluster,
-/// otherwise the cluster's value.
+/// Node: the number of replicas per partition at bootstrap, 1 to 9; distkv_client_rescale changes it later.
+/// Default: 3 for a new cluster, otherwise the cluster's value.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]

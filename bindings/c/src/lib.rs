@@ -69,6 +69,8 @@ pub mod election;
 
 pub mod administration;
 
+pub mod scaling;
+
 pub mod backup;
 
 pub mod access;

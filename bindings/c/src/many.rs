@@ -4,7 +4,7 @@
 use std::ptr;
 
 use kvcore::api::limits::{BATCH_BYTES, BATCH_OPERATIONS, KEY_BYTES, READ_KEYS, VALUE_BYTES};
-use kvcore::api::{Change, Changed, Entry, Error, Expiry, Kind, Limits, Op, Result, Revision};
+use kvcore::api::{Change, Changed, Client, Entry, Error, Expiry, Kind, Limits, Op, Result};
 
 use crate::answers::{Answer, distkv_answers};
 use crate::bytes::{Array, distkv_slice};
@@ -67,14 +67,14 @@ impl distkv_batch {
     }
 }
 
-/// Reads many keys. Keys of one partition are read from one point-in-time view, up to 4 MiB. Absent and
-/// duplicate keys are allowed.
+/// Reads many keys. Keys of one root partition are read from one point-in-time view, up to 4 MiB; see
+/// distkv_options_set_by_partition. Absent and duplicate keys are allowed.
 ///
 /// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
 ///                call. May be NULL if `count` is 0.
 /// @param count   How many keys: 0 to 10,000.
-/// @param options Call options (timeout, consistency, prefer), NULL for the client's defaults. Read during the
-///                call only.
+/// @param options Call options (timeout, consistency, prefer, by_partition), NULL for the client's defaults. Read
+///                during the call only.
 /// @param answers Receives one result per key, in order, NULL on failure. Free it with distkv_answers_free.
 ///                distkv_answers_error returns per-key errors, including DISTKV_TOO_LARGE for values that would
 ///                take the total above 256 MiB.
@@ -118,7 +118,11 @@ fn get_many(
 ) -> Result<Op<Vec<Result<Option<Entry>>>>> {
     let client = distkv_client::get(client)?;
     let keys = KEYS_TO_READ.copy(keys, count)?;
-    Ok(client.get_many(keys, distkv_options::for_call(options)))
+    let call = distkv_options::for_call(options);
+    Ok(match distkv_options::is_by_partition(options) {
+        true => client.get_many_by_partition(keys, call),
+        false => client.get_many(keys, call),
+    })
 }
 
 fn read(found: Vec<Result<Option<Entry>>>) -> distkv_answers {
@@ -132,7 +136,7 @@ fn read(found: Vec<Result<Option<Entry>>>) -> distkv_answers {
 ///                call. May be NULL if `count` is 0.
 /// @param values  The value of each of them, 0 bytes to 8 MiB. Borrowed in the same way.
 /// @param count   Number of pairs: 0 to 10,000, and 16 MiB in total, counting 64 bytes of overhead per pair.
-/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per key, in order, NULL on failure: distkv_answers_revision has the
 ///                revision of its value, distkv_answers_error its error. Free it with distkv_answers_free.
 /// @return As distkv_client_batch; DISTKV_INVALID_ARGUMENT also for an empty key. Thread-safe.
@@ -147,7 +151,7 @@ pub extern "C" fn distkv_client_put_many(
 ) -> *mut distkv_error {
     guard::call(|| {
         let out = Out::required(answers, "answers", ptr::null_mut())?;
-        out.set(handles::give(put(guard::wait(|| {
+        out.set(handles::give(changed(guard::wait(|| {
             put_many(client, keys, values, count, options)
         })?)));
         Ok(())
@@ -166,7 +170,10 @@ pub extern "C" fn distkv_client_put_many_async(
     count: usize,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| put_many(client, keys, values, count, options), |done| Ok(put(done)))
+    distkv_future::begin(
+        || put_many(client, keys, values, count, options),
+        |made| Ok(changed(made)),
+    )
 }
 
 fn put_many(
@@ -175,16 +182,12 @@ fn put_many(
     values: *const distkv_slice,
     count: usize,
     options: *const distkv_options,
-) -> Result<Op<Vec<Result<Revision>>>> {
+) -> Result<Op<Vec<Result<Changed>>>> {
     let client = distkv_client::get(client)?;
     let keys = KEYS_TO_PUT.copy(keys, count)?;
     let values = VALUES_TO_PUT.copy(values, count)?;
-    let pairs = keys.into_iter().zip(values).collect();
-    Ok(client.put_many(pairs, distkv_options::for_plain_write(options)?))
-}
-
-fn put(revisions: Vec<Result<Revision>>) -> distkv_answers {
-    distkv_answers::new(revisions, |revision| Answer::Changed(Changed::Put { revision }))
+    let puts = keys.into_iter().zip(values).map(|(key, value)| Change::Put { key, value });
+    apply(&client, puts.collect(), options)
 }
 
 /// Creates an empty batch; never NULL. Free it with distkv_batch_free. Thread-safe.
@@ -247,13 +250,13 @@ pub extern "C" fn distkv_batch_free(batch: *mut distkv_batch) {
     guard::answer((), || drop(handles::take_back(batch)));
 }
 
-/// Applies a batch, and blocks until each change is committed by a quorum. Changes within one partition are
-/// applied atomically and in order. A batch is not atomic across partitions. Conditions, TTLs, leases and fences
-/// need distkv_client_commit.
+/// Applies a batch, and blocks until each change is committed by a quorum. Changes within one root partition are
+/// applied atomically and in order; see distkv_options_set_by_partition. A batch is not atomic across root
+/// partitions. Conditions, TTLs, leases and fences need distkv_client_commit.
 ///
 /// @param batch   The changes; there may be none. Read during the call only, and not changed: it may be added
 ///                to, sent again, or freed.
-/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param options Call options (timeout, by_partition), NULL for the client's defaults. Read during the call only.
 /// @param answers Receives one result per change, in order, NULL on failure: distkv_answers_revision has the
 ///                revision of a put, distkv_answers_existed whether a deleted key existed, distkv_answers_error
 ///                any error. Free it with distkv_answers_free.
@@ -300,7 +303,19 @@ fn send(
         }
         Ok(batch.changes.iter().map(|(change, _)| change.clone()).collect())
     })?;
-    Ok(client.batch(changes, distkv_options::for_plain_write(options)?))
+    apply(&client, changes, options)
+}
+
+fn apply(
+    client: &Client,
+    changes: Vec<Change>,
+    options: *const distkv_options,
+) -> Result<Op<Vec<Result<Changed>>>> {
+    let call = distkv_options::for_plain_write(options)?;
+    Ok(match distkv_options::is_by_partition(options) {
+        true => client.batch_by_partition(changes, call),
+        false => client.batch(changes, call),
+    })
 }
 
 fn changed(made: Vec<Result<Changed>>) -> distkv_answers {

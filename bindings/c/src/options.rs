@@ -5,8 +5,8 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, Error, Expiry, Fence, Kind, LeaseId, NodeOptions, Result, Retune, ScanOptions,
-    Setting, SettingScope, SettingType, Settings, WatchOptions,
+    CallOptions, Error, Expiry, Fence, Kind, LeaseId, NodeOptions, Rescale, Result, Retune,
+    ScanOptions, Setting, SettingScope, SettingType, Settings, WatchOptions,
 };
 
 use crate::error::distkv_error;
@@ -19,6 +19,8 @@ use crate::{bytes, guard, handles};
 pub struct distkv_options {
     pub(crate) settings: Settings,
     tuning: Retune,
+    pub(crate) rescale: Rescale,
+    pub(crate) by_partition: bool,
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
     pub(crate) watch: WatchOptions,
@@ -117,6 +119,18 @@ impl distkv_options {
         handles::look_if_any(options, |options| {
             options.map_or_else(Retune::default, |options| options.tuning)
         })
+    }
+
+    /// The scaling settings to change.
+    pub(crate) fn for_rescale(options: *const distkv_options) -> Rescale {
+        handles::look_if_any(options, |options| {
+            options.map_or_else(Rescale::default, |options| options.rescale)
+        })
+    }
+
+    /// Whether a multi-key call is atomic per current partition, instead of per root partition.
+    pub(crate) fn is_by_partition(options: *const distkv_options) -> bool {
+        handles::look_if_any(options, |options| options.is_some_and(|options| options.by_partition))
     }
 }
 

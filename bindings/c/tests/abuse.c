@@ -52,6 +52,14 @@ static void nulls(distkv_node *node, distkv_client *client)
     NULL_NAMED("node", distkv_client_remove(client, NULL, true, NULL));
     NULL_NAMED("node", distkv_client_transfer(client, 0, NULL, NULL));
     NULL_NAMED("client", distkv_client_tune(NULL, NULL, NULL));
+    NULL_NAMED("json", distkv_client_scaling_json(client, NULL, NULL));
+    NULL_NAMED("client", distkv_client_rescale(NULL, NULL, NULL));
+    NULL_NAMED("client", distkv_client_split(NULL, 0, NULL));
+    NULL_NAMED("client", distkv_client_plan_scaling_json(NULL, NULL, NULL, NULL, &value));
+    NULL_NAMED("options", distkv_options_set_by_partition(NULL, true));
+    NULL_NAMED("options", distkv_options_set_target_replication_factor(NULL, 3));
+    NULL_NAMED("options", distkv_options_set_auto_split(NULL, true));
+    NULL_NAMED("options", distkv_options_set_split_size(NULL, 1));
     NULL_NAMED("node", distkv_node_leave(NULL, 1));
     found = true;
     NULL_NAMED("node", distkv_node_wait_departed(NULL, 1, &found));
@@ -257,6 +265,10 @@ static void after_close(distkv_node *node, distkv_client *client)
     EXPECT(DISTKV_CLOSED, "client", distkv_client_ring_json(client, &none));
     CHECK(none == NULL);
     EXPECT(DISTKV_CLOSED, "client", distkv_client_tune(client, NULL, NULL));
+    EXPECT(DISTKV_CLOSED, "client", distkv_client_scaling_json(client, NULL, &none));
+    EXPECT(DISTKV_CLOSED, "client", distkv_client_rescale(client, NULL, NULL));
+    EXPECT(DISTKV_CLOSED, "client", distkv_client_split(client, 0, NULL));
+    EXPECT(DISTKV_CLOSED, "client", distkv_client_plan_scaling_json(client, NULL, NULL, NULL, &none));
     EXPECT(DISTKV_CLOSED, "client", distkv_client_get_many(client, &key, 1, NULL, &no_answers));
     CHECK(no_answers == NULL);
     EXPECT(DISTKV_CLOSED, "client",

@@ -123,7 +123,7 @@ impl ClientHandle {
         call(cancel, || Ok(self.client.delete(key.into(), options.options()?))).await
     }
 
-    /// The values of many keys: one answer for each, in their order. Those of one partition are of one moment, as far
+    /// The values of many keys: one answer for each, in their order. Those of one root partition are of one moment, as far
     /// as they take no more than 4 MiB. 10,000 keys at most.
     #[uniffi::method(default(cancel = None))]
     pub async fn get_many(
@@ -137,8 +137,8 @@ impl ClientHandle {
         Ok(answers.into_iter().map(Read::from).collect())
     }
 
-    /// Makes many changes; what each came to, in their order. Those to keys of one partition are made as one step, all or
-    /// none; partitions are independent of each other. No conditions; 10,000 changes and 16 MiB at most.
+    /// Makes many changes; what each came to, in their order. Those to keys of one root partition are made as one step,
+    /// all or none; root partitions are independent of each other. No conditions; 10,000 changes and 16 MiB at most.
     #[uniffi::method(default(cancel = None))]
     pub async fn batch(
         &self,

@@ -29,6 +29,7 @@ mod options;
 mod panic;
 mod record;
 mod ring;
+mod scaling;
 mod scan;
 mod status;
 mod transaction;

@@ -25,10 +25,11 @@ pub struct NodeOptions {
     /// Found a cluster although there are addresses to join, if none belongs to one.
     #[uniffi(default = false)]
     pub bootstrap: bool,
-    /// Partitions, a power of two. None: 8 for a founder, the cluster's for a node that joins.
+    /// Partitions at bootstrap, a power of two; setting it turns automatic splits off.
+    /// None: 8 for a founder, the cluster's for a node that joins.
     #[uniffi(default = None)]
     pub partitions: Option<i64>,
-    /// Replicas of each partition. None: 3 for a founder, the cluster's for a node that joins.
+    /// Replicas of each partition at bootstrap. None: 3 for a founder, the cluster's for a node that joins.
     #[uniffi(default = None)]
     pub replication_factor: Option<i64>,
     /// Virtual nodes. None: 64 for a founder, the cluster's for a node that joins.

@@ -12,7 +12,7 @@ record! {
         pub epoch: i64,
         /// Partitions of the cluster.
         pub partitions: i64,
-        /// Replicas of each partition that the cluster was founded with.
+        /// The current replication factor.
         pub replication_factor: i64,
         /// The members, by their ids.
         pub nodes: Vec<NodeLoad>,

@@ -19,7 +19,7 @@ record! {
         pub epoch: i64,
         /// Partitions of the cluster.
         pub partitions: i64,
-        /// Replicas of each partition that the cluster was founded with.
+        /// The current replication factor.
         pub replication_factor: i64,
         /// Replicas that this node holds.
         pub replicas: i64,

@@ -2,8 +2,8 @@ import Foundation
 internal import DistkvFFI
 
 extension Client {
-    /// The values of many keys in one call, in their order; `nil` for those that are absent. Those of one partition are of
-    /// one moment, as far as they take no more than 4 MiB. 10,000 keys and 256 MiB of values at most.
+    /// The values of many keys in one call, in their order; `nil` for those that are absent. Those of one root partition
+    /// are of one moment, as far as they take no more than 4 MiB. 10,000 keys and 256 MiB of values at most.
     ///
     /// If some cannot be read, the first failure is thrown, and its `answers` has the others.
     public func getMany(
@@ -12,10 +12,24 @@ extension Client {
         prefer: Prefer = .leader,
         timeout: Duration? = nil
     ) async throws -> [Data?] {
+        try await getMany(keys, byPartition: false, consistency: consistency, prefer: prefer, timeout: timeout)
+    }
+
+    /// The same, where `byPartition` reads only the keys of one current partition at one moment.
+    public func getMany(
+        _ keys: some Sequence<some DataConvertible>,
+        byPartition: Bool,
+        consistency: Consistency = .linearizable,
+        prefer: Prefer = .leader,
+        timeout: Duration? = nil
+    ) async throws -> [Data?] {
         let keys = keys.map(\.data)
         try carry(keys.reduce(0) { $0 + $1.count })
         let options = CallOptions(reading: consistency, prefer: prefer, timeout: timeout)
-        let answers = try await call { try await self.handle.getMany(keys: keys, options: options, cancel: $0) }
+        let answers: [Read] = try await call { cancel in
+            if byPartition { return try await self.handle.getManyByPartition(keys: keys, options: options, cancel: cancel) }
+            return try await self.handle.getMany(keys: keys, options: options, cancel: cancel)
+        }
         var values: [Data?] = []
         values.reserveCapacity(answers.count)
         for answer in answers {
@@ -33,9 +47,17 @@ extension Client {
     public func putMany(
         _ pairs: some Sequence<(some DataConvertible, some DataConvertible)>, timeout: Duration? = nil
     ) async throws -> [Int] {
+        try await putMany(pairs, byPartition: false, timeout: timeout)
+    }
+
+    /// The same, with `byPartition` as for `batch`.
+    @discardableResult
+    public func putMany(
+        _ pairs: some Sequence<(some DataConvertible, some DataConvertible)>, byPartition: Bool, timeout: Duration? = nil
+    ) async throws -> [Int] {
         let changes = pairs.map { key, value in Change.put(key, value) }
         var revisions: [Int] = []
-        for case .put(let revision) in try await batch(changes, timeout: timeout) {
+        for case .put(let revision) in try await batch(changes, byPartition: byPartition, timeout: timeout) {
             revisions.append(revision)
         }
         return revisions
@@ -43,7 +65,7 @@ extension Client {
 
     /// Makes many changes in one call; what each came to, in their order. 10,000 changes and 16 MiB at most.
     ///
-    /// It is atomic within each partition only. Which keys share a partition is up to distkv: the changes to them are made
+    /// It is atomic within each root partition only. Which keys share one is up to distkv: the changes to them are made
     /// in their order and as one step, all or none, and nobody sees a part. Changes to other partitions are steps of their
     /// own; some may be made and others not.
     ///
@@ -52,10 +74,22 @@ extension Client {
     public func batch(
         _ changes: some Sequence<Change>, timeout: Duration? = nil
     ) async throws -> [Changed] {
+        try await batch(changes, byPartition: false, timeout: timeout)
+    }
+
+    /// The same, where `byPartition` makes only the changes to one current partition atomic. Otherwise those to one root
+    /// partition (one that the cluster was created with) are, which costs a transaction once it has split.
+    @discardableResult
+    public func batch(
+        _ changes: some Sequence<Change>, byPartition: Bool, timeout: Duration? = nil
+    ) async throws -> [Changed] {
         let changes = changes.map(\.native)
         try carry(changes.reduce(0) { $0 + $1.bytes })
         let options = CallOptions(changing: timeout)
-        let answers = try await call { try await self.handle.batch(changes: changes, options: options, cancel: $0) }
+        let answers: [DistkvFFI.Changed] = try await call { cancel in
+            if byPartition { return try await self.handle.batchByPartition(changes: changes, options: options, cancel: cancel) }
+            return try await self.handle.batch(changes: changes, options: options, cancel: cancel)
+        }
         var results: [Changed] = []
         results.reserveCapacity(answers.count)
         for answer in answers {

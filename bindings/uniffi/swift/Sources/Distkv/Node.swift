@@ -32,9 +32,10 @@ public final class Node: Sendable {
     ///   - join: `HOST:PORT` of members, any of which is asked to let this node in.
     ///   - advertise: `HOST:PORT` that others are told to dial. `nil`: the address listened on.
     ///   - bootstrap: found a cluster although there are addresses to join, if none belongs to one.
-    ///   - partitions: what the cluster is founded with, or must be; a power of two. `nil`: 8, or the cluster's.
-    ///   - replicationFactor: the same; `nil`: 3, or the cluster's.
-    ///   - vnodes: the same; `nil`: 64, or the cluster's.
+    ///   - partitions: the count at bootstrap, a power of two; setting it turns automatic splits off. `nil`: 8, or the
+    ///     cluster's.
+    ///   - replicationFactor: the value at bootstrap; `Client.rescale` changes it later. `nil`: 3, or the cluster's.
+    ///   - vnodes: virtual nodes, fixed at bootstrap. `nil`: 64, or the cluster's.
     ///   - zone: the failure zone (rack, data centre) of this node.
     ///   - weight: its share of the data against others', 0.01 to 100.
     ///   - startTimeout: how long starting may take.

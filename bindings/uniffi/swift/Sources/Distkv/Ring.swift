@@ -6,7 +6,7 @@ public struct Ring: Sendable, Hashable {
     public let epoch: Int
     /// Partitions of the cluster.
     public let partitions: Int
-    /// Replicas of each partition that the cluster was founded with.
+    /// The current replication factor.
     public let replicationFactor: Int
     /// The members, by their ids.
     public let nodes: [NodeLoad]

@@ -14,7 +14,7 @@ public struct Status: Sendable, Hashable {
     public let epoch: Int
     /// Partitions of the cluster.
     public let partitions: Int
-    /// Replicas of each partition that the cluster was founded with.
+    /// The current replication factor.
     public let replicationFactor: Int
     /// Replicas that this node holds.
     public let replicas: Int

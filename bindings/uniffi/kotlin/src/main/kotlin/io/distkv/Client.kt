@@ -3,7 +3,6 @@ package io.distkv
 import io.distkv.ffi.AccessChange
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.ClientOptions
-import io.distkv.ffi.Read
 import io.distkv.ffi.ScanOptions
 import io.distkv.ffi.TuningChange
 import kotlinx.coroutines.flow.Flow
@@ -29,7 +28,7 @@ public class Client internal constructor(
     public val timeout: Duration = TIMEOUT,
     /** The node that it was made from: it is to be closed with the JVM, and so must not be collected before. */
     @Suppress("unused") private val node: Node? = null,
-) : Backups(), AutoCloseable {
+) : Partitions(), AutoCloseable {
     private val direct = Direct(handle)
 
     /** The value of a key; `null` if it is absent. */
@@ -158,8 +157,8 @@ public class Client internal constructor(
     ): Long? = update(key.utf8(), timeout, change)
 
     /**
-     * The values of many keys in one call, in their order; `null` for those that are absent. Those of one partition are of
-     * one moment, as far as they take no more than 4 MiB. 10,000 keys and 256 MiB of values at most.
+     * The values of many keys in one call, in their order; `null` for those that are absent. Those of one root partition
+     * are of one moment, as far as they take no more than 4 MiB. 10,000 keys and 256 MiB of values at most.
      *
      * If some cannot be read, the first failure is thrown, and its [DistkvException.answers] has the others.
      */
@@ -168,16 +167,7 @@ public class Client internal constructor(
         consistency: Consistency = Consistency.LINEARIZABLE,
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
-    ): List<ByteArray?> {
-        val answers = awaited { handle.getMany(keys.toList(), reading(consistency, prefer, timeout)) }
-        return all(answers) { answer ->
-            when (answer) {
-                is Read.Found -> answer.entry.value
-                is Read.Absent -> null
-                is Read.Failed -> throw DistkvException.of(answer.failure)
-            }
-        }
-    }
+    ): List<ByteArray?> = getMany(keys, false, consistency, prefer, timeout)
 
     /** The same for text. */
     @JvmName("getManyOfText")
@@ -207,20 +197,17 @@ public class Client internal constructor(
     public suspend fun putMany(pairs: Iterable<Pair<ByteArray, String>>, timeout: Duration? = null): List<Long> =
         putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout)
 
-    private suspend fun putAll(changes: List<Change>, timeout: Duration?): List<Long> =
-        all(awaited { handle.batch(changes.map(Change::toNative), changing(timeout)) }) { (it.orThrow() as Changed.Put).revision }
-
     /**
      * Makes many changes in one call; what each came to, in their order. 10,000 changes and 16 MiB at most.
      *
-     * It is atomic within each partition only. Which keys share a partition is up to distkv: the changes to them are made
+     * It is atomic within each root partition only. Which keys share one is up to distkv: the changes to them are made
      * in their order and as one step, all or none, and nobody sees a part. Changes to other partitions are steps of their
      * own; some may be made and others not.
      *
      * If some fail, the first failure is thrown, and its [DistkvException.answers] has the others.
      */
     public suspend fun batch(changes: Iterable<Change>, timeout: Duration? = null): List<Changed> =
-        all(awaited { handle.batch(changes.map(Change::toNative), changing(timeout)) }) { it.orThrow() }
+        batch(changes, false, timeout)
 
     /**
      * All keys that begin with [prefix] and that lie from [start] on and before [end], in the order of their bytes. It is

@@ -64,9 +64,10 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
          * @param bootstrapExpect create a cluster once this many nodes are up, every address to join answers, and none
          * belongs to a cluster. Give all nodes the same value and addresses.
          * @param featureLevel the feature level of a new cluster; a lower one lets older versions join.
-         * @param partitions what the cluster is founded with, or must be; a power of two. `null`: 8, or the cluster's.
-         * @param replicationFactor the same; `null`: 3, or the cluster's.
-         * @param vnodes the same; `null`: 64, or the cluster's.
+         * @param partitions the count at bootstrap, a power of two; setting it turns automatic splits off. `null`: 8, or
+         * the cluster's.
+         * @param replicationFactor the value at bootstrap; [Client.rescale] changes it later. `null`: 3, or the cluster's.
+         * @param vnodes virtual nodes, fixed at bootstrap. `null`: 64, or the cluster's.
          * @param zone the failure zone (rack, data centre) of this node.
          * @param weight its share of the data against others', 0.01 to 100.
          * @param startTimeout how long starting may take.

@@ -25,6 +25,24 @@ public typealias Newcomer = io.distkv.ffi.Newcomer
 /** How eagerly a cluster moves replicas. */
 public typealias Tuning = io.distkv.ffi.Tuning
 
+/** The cluster's settings for replication and splits. */
+public typealias Scaling = io.distkv.ffi.Scaling
+
+/** The partitions and their splits. */
+public typealias ScalingStatus = io.distkv.ffi.ScalingStatus
+
+/** One partition and its load. */
+public typealias PartitionStatus = io.distkv.ffi.PartitionStatus
+
+/** A running or waiting split. */
+public typealias SplitStatus = io.distkv.ffi.SplitStatus
+
+/** A rebalance plan with the splits that it assumes. */
+public typealias ScalingPlan = io.distkv.ffi.ScalingPlan
+
+/** A planned split. */
+public typealias PlannedSplit = io.distkv.ffi.PlannedSplit
+
 /** A summary of a complete backup. */
 public typealias BackupInfo = io.distkv.ffi.BackupInfo
 

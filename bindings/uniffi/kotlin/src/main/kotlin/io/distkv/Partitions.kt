@@ -1,0 +1,128 @@
+package io.distkv
+
+import io.distkv.ffi.Read
+import io.distkv.ffi.ScalingChange
+import kotlin.time.Duration
+import io.distkv.ffi.Changed as NativeChanged
+
+/** The operations of [Client] for partition splits and the replication factor, and the overloads with `byPartition`. */
+public sealed class Partitions : Backups() {
+    /** The scaling settings, each partition with its load, and the running and waiting splits. */
+    public suspend fun scaling(timeout: Duration? = null): ScalingStatus = awaited { handle.scaling(changing(timeout)) }
+
+    /**
+     * Changes the given settings and returns the resulting ones. Replicas are then added or removed one at a time;
+     * [Client.ring] shows progress. Needs feature level 6.
+     *
+     * @param replicationFactor replicas of each partition, 1 to 9.
+     * @param autoSplit whether partitions split automatically.
+     * @param splitSize the stored bytes above which a partition splits automatically, 1 MiB to 1 TiB.
+     */
+    public suspend fun rescale(
+        replicationFactor: Int? = null,
+        autoSplit: Boolean? = null,
+        splitSize: Long? = null,
+        timeout: Duration? = null,
+    ): Scaling {
+        val change = ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize)
+        return awaited { handle.rescale(change, changing(timeout)) }
+    }
+
+    /**
+     * Splits a partition in two. Returns once the request is committed; [scaling] shows progress. Does nothing if the
+     * partition has split already. Partitions cannot be merged. Needs feature level 6.
+     */
+    public suspend fun split(partition: Int, timeout: Duration? = null): Unit =
+        awaited { handle.split(partition.toLong(), changing(timeout)) }
+
+    /** Like [Client.plan], but also assumes the settings of [rescale], and lists the splits that precede the moves. */
+    public suspend fun planScaling(
+        withNodes: List<Newcomer> = emptyList(),
+        withoutNodes: List<String> = emptyList(),
+        replicationFactor: Int? = null,
+        autoSplit: Boolean? = null,
+        splitSize: Long? = null,
+        timeout: Duration? = null,
+    ): ScalingPlan {
+        val change = ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize)
+        return awaited { handle.planScaling(withNodes, withoutNodes, change, changing(timeout)) }
+    }
+
+    /** [Client.getMany], where [byPartition] reads only the keys of one current partition at one moment. */
+    public suspend fun getMany(
+        keys: Iterable<ByteArray>,
+        byPartition: Boolean,
+        consistency: Consistency = Consistency.LINEARIZABLE,
+        prefer: Prefer = Prefer.LEADER,
+        timeout: Duration? = null,
+    ): List<ByteArray?> {
+        val answers = awaited {
+            val options = reading(consistency, prefer, timeout)
+            if (byPartition) handle.getManyByPartition(keys.toList(), options) else handle.getMany(keys.toList(), options)
+        }
+        return all(answers) { answer ->
+            when (answer) {
+                is Read.Found -> answer.entry.value
+                is Read.Absent -> null
+                is Read.Failed -> throw DistkvException.of(answer.failure)
+            }
+        }
+    }
+
+    /** The same for text. */
+    @JvmName("getManyOfText")
+    public suspend fun getMany(
+        keys: Iterable<String>,
+        byPartition: Boolean,
+        consistency: Consistency = Consistency.LINEARIZABLE,
+        prefer: Prefer = Prefer.LEADER,
+        timeout: Duration? = null,
+    ): List<ByteArray?> = getMany(keys.map(String::utf8), byPartition, consistency, prefer, timeout)
+
+    /** [Client.putMany] with [byPartition] as for [batch]. */
+    public suspend fun putMany(
+        pairs: Iterable<Pair<ByteArray, ByteArray>>,
+        byPartition: Boolean,
+        timeout: Duration? = null,
+    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition)
+
+    /** The same for text. */
+    @JvmName("putManyOfText")
+    public suspend fun putMany(
+        pairs: Iterable<Pair<String, String>>,
+        byPartition: Boolean,
+        timeout: Duration? = null,
+    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition)
+
+    /** The same for text. */
+    @JvmName("putManyWithTextKeys")
+    public suspend fun putMany(
+        pairs: Iterable<Pair<String, ByteArray>>,
+        byPartition: Boolean,
+        timeout: Duration? = null,
+    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition)
+
+    /** The same for text. */
+    @JvmName("putManyWithTextValues")
+    public suspend fun putMany(
+        pairs: Iterable<Pair<ByteArray, String>>,
+        byPartition: Boolean,
+        timeout: Duration? = null,
+    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition)
+
+    /**
+     * [Client.batch], where [byPartition] makes only the changes to one current partition atomic. Otherwise those to one
+     * root partition (one that the cluster was created with) are, which costs a transaction once it has split.
+     */
+    public suspend fun batch(changes: Iterable<Change>, byPartition: Boolean, timeout: Duration? = null): List<Changed> =
+        all(sendBatch(changes, byPartition, timeout)) { it.orThrow() }
+
+    internal suspend fun putAll(changes: List<Change>, timeout: Duration?, byPartition: Boolean = false): List<Long> =
+        all(sendBatch(changes, byPartition, timeout)) { (it.orThrow() as Changed.Put).revision }
+
+    private suspend fun sendBatch(changes: Iterable<Change>, byPartition: Boolean, timeout: Duration?): List<NativeChanged> =
+        awaited {
+            val converted = changes.map(Change::toNative)
+            if (byPartition) handle.batchByPartition(converted, changing(timeout)) else handle.batch(converted, changing(timeout))
+        }
+}
