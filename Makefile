@@ -40,7 +40,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-regression bench-sqlite bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
 	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -247,6 +247,8 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant UncheckedFence
 	$(SIM) --seeds 200 --plant UnconfirmedCut
 	$(SIM) --seeds 200 --plant UnresolvedCut
+	$(SIM) --seeds 200 --plant ServingParent
+	$(SIM) --seeds 200 --plant UninheritedSessions
 	$(SIM) --seeds 200 --plant WrongIdentity --quiet
 
 PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
@@ -308,7 +310,7 @@ moves: $(BINARY) ## kill nodes during replica moves while others join and leave:
 		$(TESTS) --test it -- moves:: --include-ignored --nocapture
 
 soak: MINUTES ?= 60
-soak: $(BINARY) ## run three nodes under load and faults, checking for data loss and leaks: MINUTES=60 SEED=n
+soak: $(BINARY) ## run three nodes with TLS under all operations and faults, checking for data loss and leaks: MINUTES=60 SEED=n
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" MINUTES=$(MINUTES) SEED=$(SEED) \
 		$(TESTS) --test it -- soak:: --include-ignored --nocapture
 
@@ -319,8 +321,8 @@ upgrade: $(BINARY) ## test a rolling upgrade and rollback: FROM=commit or path o
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test it -- upgrade:: --include-ignored --nocapture
 
 sim: SEEDS ?= 100
-sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, PLANT=bug injects a bug, MIXED=1 varies the election timeouts
-	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
+sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, PLANT=bug injects a bug, MIXED=1 varies the election timeouts, HOSTS=n allows up to 30 nodes
+	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(HOSTS),--hosts $(HOSTS)) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
 fuzz: TARGET ?= abi backup config import keys log records wire
@@ -394,6 +396,9 @@ bench-coordination: $(BINARY) ## compare watches and locks with etcd's, and meas
 bench-backup: SIZES ?= 500MiB 5GiB
 bench-backup: $(BINARY) ## check the targets of backup and restore; needs about 6 times the largest size on disk: SIZES="500MiB 5GiB"
 	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) backup -- $(SIZES)
+
+bench-scaling: $(BINARY) ## check the targets for splitting 1 GiB and for the load on 3, 6 and 12 nodes (7 minutes, 12 GiB of disk)
+	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) split; $(BENCH) scale-out
 
 bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))

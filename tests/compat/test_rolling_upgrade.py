@@ -1,4 +1,4 @@
-"""A release's thin clients stay connected and lose no write while every node is upgraded."""
+"""A release's thin clients stay connected and lose no write while nodes are upgraded and partitions split."""
 
 import json
 from pathlib import Path
@@ -41,6 +41,11 @@ def test_old_clients_lose_nothing(release: Release, tmp_path: Path) -> None:
             node.wait_ready()
             wait_until(node.is_settled, "the upgraded node to catch up")
             wait_for_writes()
+        cluster.cli(NEW_BINARY, "upgrade", "finalize")
+        for _ in range(2):
+            partitions = json.loads(cluster.cli(NEW_BINARY, "partitions", "--json"))["partitions"]
+            cluster.cli(NEW_BINARY, "split", *(str(row["partition"]) for row in partitions[:3]))
+            wait_for_writes()
         for writer in writers:
             writer.communicate(timeout=TIMEOUT)
             assert writer.returncode == 0
@@ -51,3 +56,9 @@ def test_old_clients_lose_nothing(release: Release, tmp_path: Path) -> None:
         for binary in (release.binary, NEW_BINARY):
             rows = map(json.loads, cluster.cli(binary, "scan", "--json").splitlines())
             assert {row["key"]: (row["value"], row["revision"]) for row in rows} == expected
+
+        # The release's batches and scans name only the partitions that the cluster was created with.
+        loaded = "".join(f"loaded/{index:04}\t{index}\n" for index in range(500))
+        (tmp_path / "input.tsv").write_text(loaded)
+        cluster.cli(release.binary, "load", str(tmp_path / "input.tsv"), "--format=tsv")
+        assert cluster.cli(release.binary, "dump", "--prefix=loaded/", "--format=tsv") == loaded

@@ -57,6 +57,11 @@ pub struct Phase {
 impl Calls {
     /// Starts to call.
     pub fn start(&self, client: &Client) -> Calling {
+        self.start_on(client, |_| true)
+    }
+
+    /// Starts to call, with only the keys that `wanted` accepts.
+    pub fn start_on(&self, client: &Client, wanted: fn(&str) -> bool) -> Calling {
         let ledger = Ledger { value_bytes: self.value_bytes, ..Ledger::default() };
         let shared = Arc::new(Shared {
             calls: self.clone(),
@@ -66,7 +71,7 @@ impl Calls {
         });
         let thread = thread::spawn({
             let shared = shared.clone();
-            move || run(&shared)
+            move || run(&shared, wanted)
         });
         Calling { shared, thread: Some(thread) }
     }
@@ -121,9 +126,10 @@ impl Drop for Calling {
     }
 }
 
-fn run(shared: &Arc<Shared>) {
+fn run(shared: &Arc<Shared>, wanted: fn(&str) -> bool) {
     let calls = &shared.calls;
     let mut chance = SmallRng::seed_from_u64(7);
+    let mut keys = (0u64..).map(|n| format!("{}/{n:010}", calls.prefix)).filter(|key| wanted(key));
     let (began, mut begun) = (Instant::now(), 0);
     while !shared.stop.load(Ordering::SeqCst) {
         // When this call should begin; a late one is counted from then on, or a stall would hide the calls
@@ -139,7 +145,7 @@ fn run(shared: &Arc<Shared>) {
         };
         match read {
             Some(key) => get(shared, key, due),
-            None => put(shared, format!("{}/{begun:010}", calls.prefix), due),
+            None => put(shared, keys.next().expect("the keys do not end"), due),
         }
         begun += 1;
     }

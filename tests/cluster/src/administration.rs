@@ -5,7 +5,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kvcore::api::{
-    CallOptions, Client, Error, NodeLoad, PartitionId, Result, Retune, RingStatus, Tuning,
+    CallOptions, Client, Error, NodeLoad, PartitionId, Rescale, Result, Retune, RingStatus,
+    ScalingStatus, Tuning,
 };
 
 use crate::client::{connect, patient};
@@ -63,6 +64,52 @@ impl Cluster {
         self.ask(|client| client.tune(change, CallOptions::default()).wait()).unwrap()
     }
 
+    /// The partitions and their splits.
+    ///
+    /// # Panics
+    /// If the cluster does not answer.
+    #[track_caller]
+    pub fn scaling(&self) -> ScalingStatus {
+        self.ask(|client| client.scaling(CallOptions::default()).wait()).unwrap()
+    }
+
+    /// Splits a partition and waits until that has finished.
+    ///
+    /// # Panics
+    /// If the cluster refuses, or it takes longer than `timeout`.
+    #[track_caller]
+    pub fn split(&self, partition: u16, timeout: Duration) {
+        let client = patient(&self.live_endpoints());
+        client.split(PartitionId(partition), CallOptions::default()).wait().unwrap();
+        eventually(timeout, "the split to finish", || {
+            thread::sleep(Duration::from_millis(100));
+            let status = client.scaling(CallOptions::default()).wait().unwrap();
+            let gone = status.partitions.iter().all(|it| it.partition != partition);
+            if gone && status.splits.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{:?}", status.splits))
+            }
+        });
+        client.close();
+    }
+
+    /// Changes the replication factor and waits until each partition has that many replicas.
+    ///
+    /// # Panics
+    /// If the cluster refuses, or it takes longer than `timeout`.
+    #[track_caller]
+    pub fn replicate(&self, factor: u8, timeout: Duration) {
+        let mut change = Rescale::default();
+        change.replication_factor = Some(factor);
+        self.ask(|client| client.rescale(change, CallOptions::default()).wait()).unwrap();
+        eventually(timeout, "the new replication factor", || {
+            let mut partitions = self.scaling().partitions.into_iter();
+            let other = partitions.find(|it| it.nodes.len() != usize::from(factor));
+            other.map_or(Ok(()), |it| Err(format!("{it:?}")))
+        });
+    }
+
     /// Asks the node that sits, or sat, there to leave. It goes on until the others have what it holds.
     ///
     /// # Errors
@@ -85,8 +132,13 @@ impl Cluster {
     /// not if the node led it before, does not hold it, or is not there.
     pub fn hand_on(&self, partitions: u16, turn: usize) -> bool {
         let partitions = usize::from(partitions);
-        let partition = PartitionId((turn % partitions) as u16);
-        let seat = &self.seats[(turn % partitions + turn / partitions) % self.seats.len()];
+        let seat = (turn % partitions + turn / partitions) % self.seats.len();
+        self.transfer(PartitionId((turn % partitions) as u16), seat)
+    }
+
+    /// Asks for a node to lead a partition. Returns whether that changed its leader in time.
+    pub fn transfer(&self, partition: PartitionId, seat: usize) -> bool {
+        let seat = &self.seats[seat];
         let leads = || seat.led().is_ok_and(|led| led.contains(&partition));
         if seat.running().is_none() || leads() {
             return false;

@@ -25,7 +25,12 @@ pub fn connect(endpoints: &str) -> kvcore::api::Result<Client> {
 fn trying_for(patience: Duration, endpoints: &str) -> kvcore::api::Result<Client> {
     let options =
         ClientOptions { timeout: patience, connect_timeout: patience, ..ClientOptions::default() };
-    Client::connect(endpoints, options).wait()
+    connect_with(endpoints, options)
+}
+
+/// Connects as the root user if the nodes have TLS.
+pub(crate) fn connect_with(endpoints: &str, options: ClientOptions) -> kvcore::api::Result<Client> {
+    Client::connect_with(endpoints, options, crate::tls::credentials(endpoints)).wait()
 }
 
 /// One key for each of that many partitions.

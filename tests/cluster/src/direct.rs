@@ -1,17 +1,18 @@
 //! Queries one node's local replicas directly. A thin client cannot, because it routes to the leaders.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kvcore::api::{Bytes, Consistency, Entry, Limits, NodeId, PartitionId, Result};
 use kvcore::client::{Client, Way};
 use kvcore::rpc::message::{Route, Routes};
-use kvcore::rpc::{Identity, Peer, Pool};
+use kvcore::rpc::{Certificates, Identity, Peer, Pool, Security};
 use kvcore::types::{Clock, Entropy, Freshness, Seam};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::reader::{PATIENCE, Reader};
+use crate::tls::credentials;
 
 /// How long the answer to a question for routes may take.
 const ROUTES: Duration = Duration::from_secs(2);
@@ -31,8 +32,9 @@ impl Direct {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let seam = Seam { clock: Arc::new(System(Instant::now())), entropy: Arc::new(Random) };
         let limits = Limits::default();
-        let inside = runtime.enter();
-        let pool = Pool::new(Identity::default(), None, &limits, seam.clone());
+        let tls = runtime.block_on(Certificates::load(&credentials(address).tls, None)).unwrap();
+        let (inside, security) = (runtime.enter(), Security { tls, ..Security::default() });
+        let pool = Pool::with_security(Identity::default(), None, &limits, seam.clone(), security);
         drop(inside);
         let peer = pool.address_peer(address);
         let client = Client::new(Way::Here(peer.clone()), limits, seam);
@@ -50,9 +52,16 @@ impl Direct {
     /// The partitions that the node, which has this id, says it leads itself.
     pub(crate) fn led(&self, node: NodeId) -> Result<BTreeSet<PartitionId>> {
         let routes = self.routes()?;
-        let led =
-            (0..).map(PartitionId).zip(routes.leaders).filter(|(_, leader)| *leader == node.0);
-        Ok(led.map(|(partition, _)| partition).collect())
+        let leaves = routes.leaves.iter().map(|leaf| (leaf.partition as u16, leaf.leader));
+        let mut leaders: BTreeMap<_, _> = (0..).zip(routes.leaders).chain(leaves).collect();
+        for mut id in routes.leaves.iter().map(|leaf| leaf.partition) {
+            while id >= routes.partitions {
+                id = (id - routes.partitions) / 2;
+            }
+            leaders.remove(&(id as u16));
+        }
+        let led = leaders.into_iter().filter(|(_, leader)| *leader == node.0);
+        Ok(led.map(|(partition, _)| PartitionId(partition)).collect())
     }
 }
 

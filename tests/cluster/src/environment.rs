@@ -28,7 +28,16 @@ impl Stage {
     /// If there can be no scratch directory.
     #[expect(clippy::new_without_default, reason = "it waits: nothing to do by the way")]
     pub fn new() -> Stage {
-        let permit = Permit::wait();
+        let permit = Permit::wait(1);
+        Stage { scratch: tempfile::tempdir().unwrap(), _permit: permit }
+    }
+
+    /// Waits until no other cluster of this test program runs: for a test that needs the whole machine.
+    ///
+    /// # Panics
+    /// If there can be no scratch directory.
+    pub fn exclusive() -> Stage {
+        let permit = Permit::wait(STORIES);
         Stage { scratch: tempfile::tempdir().unwrap(), _permit: permit }
     }
 
@@ -43,23 +52,23 @@ impl Stage {
     }
 }
 
-struct Permit;
+struct Permit(usize);
 
 impl Permit {
-    fn wait() -> Permit {
+    fn wait(count: usize) -> Permit {
         let mut running = RUNNING.lock();
-        while *running >= STORIES {
+        while *running + count > STORIES {
             ENDED.wait(&mut running);
         }
-        *running += 1;
-        Permit
+        *running += count;
+        Permit(count)
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        *RUNNING.lock() -= 1;
-        ENDED.notify_one();
+        *RUNNING.lock() -= self.0;
+        ENDED.notify_all();
     }
 }
 

@@ -6,8 +6,8 @@
 //! public API. [`Cluster::wait_even`] waits until replicas and leaders are balanced.
 //!
 //! Workloads: a [`Load`] writes from several threads and records acknowledged writes, which must survive, in a
-//! [`Ledger`]. A [`Mix`] runs and verifies inserts, overwrites, deletes and reads. [`storm`] and
-//! [`Scanners`] overload a node with writes and scans.
+//! [`Ledger`]. A [`Mix`] runs and verifies inserts, overwrites, deletes and reads, and an [`Application`]
+//! all other operations. [`storm`] and [`Scanners`] overload a node with writes and scans.
 //!
 //! Faults: [`Power`] (power loss, disk errors), [`Volume`] (full disk), [`Network`] (network partitions),
 //! [`Calendar`] (wall clock skew) and [`Proxy`] (lost responses).
@@ -35,6 +35,7 @@ mod footprint;
 mod node;
 mod process;
 mod reader;
+mod tls;
 mod wait;
 mod workloads;
 
@@ -55,7 +56,9 @@ pub use footprint::{descriptors, disk, memory, peak_memory, processor, threads, 
 pub use node::Seat;
 pub use process::{Exit, Process, Ready};
 pub use reader::Reader;
+pub use tls::Authority;
 pub use wait::{eventually, throughout};
+pub use workloads::application::{Application, Report};
 pub use workloads::load::{Failed, Ledger, Load, Plan, value_of};
 pub use workloads::mix::{Figures, Mix, MixPlan, is_expected};
 pub use workloads::overload::{Outcomes, storm};

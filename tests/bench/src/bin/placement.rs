@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 
 use bench::Verdict;
 use clap::Parser;
-use kvcore::metadata::{Change, Member, State};
+use kvcore::engine::Batch;
+use kvcore::metadata::{Change, Member, State, write_state};
 use kvcore::placement::{Assignment, Replica, Table, Weighted, target};
 use kvcore::types::config::{ClusterConfig, Timers};
-use kvcore::types::{ClusterId, Epoch, NodeId, PartitionId, ReplicaId};
+use kvcore::types::{ClusterId, Epoch, Layout, NodeId, PartitionId, ReplicaId, level};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use serde::Serialize;
@@ -96,7 +97,7 @@ struct Cell {
     beyond: f64,
     /// The most partitions that a node is to lead, over the average.
     leaders_over_average: f64,
-    /// The map: its bytes, and the time to encode it and to copy it, as each node does at each change.
+    /// The map: its bytes, and the time to copy it and to find what to store, as each node does at each change.
     state_bytes: usize,
     state_ms: f64,
     /// A change in the metadata log: the largest of those that make up a move.
@@ -130,7 +131,8 @@ impl Cell {
         let all = f64::from(partitions) * f64::from(REPLICATION_FACTOR);
         let share = all / nodes as f64;
         let state = cluster.state();
-        let (state_bytes, state_ms) = encoded(&state);
+        let (state_bytes, (stored_bytes, state_ms)) =
+            (state.encode().unwrap().len(), stored(&state));
         let change_bytes = change_bytes(&state);
         let others = (nodes - 1) as f64;
         let heartbeats = 1.0 / Timers::default().heartbeat.as_secs_f64();
@@ -153,7 +155,7 @@ impl Cell {
             change_bytes,
             changes_a_join,
             sent_a_join_bytes: changes_a_join * change_bytes as f64 * others,
-            stored_a_join_bytes: changes_a_join * state_bytes as f64,
+            stored_a_join_bytes: changes_a_join * stored_bytes as f64,
             links: nodes - 1,
             pings: others / PING.as_secs_f64(),
             heartbeats: all * (1.0 - 1.0 / f64::from(REPLICATION_FACTOR)) / nodes as f64
@@ -290,7 +292,12 @@ impl Cluster {
             let replica = |node: &NodeId| Replica { id: ids.next().unwrap(), node: *node };
             Assignment { replicas: nodes.iter().map(replica).collect(), preferred: *preferred }
         });
-        state.table = Table { epoch: Epoch(100_000), partitions: placed.collect() };
+        state.table = Table {
+            epoch: Epoch(100_000),
+            partitions: placed.collect(),
+            layout: Layout::new(state.config.partitions),
+        };
+        state.level = level::SCALING;
         state
     }
 }
@@ -306,14 +313,19 @@ fn most_frequent<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> f64 {
     nodes.chunk_by(|left, right| left == right).map(<[_]>::len).max().unwrap_or(0) as f64
 }
 
-/// The bytes of a map, and the milliseconds to encode it and to copy it for the node around it: the
-/// shortest of a few times, since the first finds cold caches.
-fn encoded(state: &State) -> (usize, f64) {
+/// The bytes that a node stores for a change of one assignment, and the milliseconds to compute them and to copy the map:
+/// the shortest of a few times, since the first finds cold caches.
+fn stored(state: &State) -> (usize, f64) {
     let time = || {
         let began = Instant::now();
-        let bytes = state.encode().unwrap().len();
-        std::hint::black_box(state.clone());
-        (bytes, began.elapsed().as_secs_f64() * 1000.0)
+        let (mut after, mut batch) = (state.clone(), Batch::new());
+        after.table.partitions[0].replicas[0].id = ReplicaId(1 << 20);
+        let add = Some(after.table.partitions[0].replicas[0]);
+        after
+            .moves
+            .insert(PartitionId(0), kvcore::metadata::Move { add, remove: add, lost: false });
+        write_state(&after, Some(state), &mut batch).unwrap();
+        (batch.bytes(), began.elapsed().as_secs_f64() * 1000.0)
     };
     std::iter::repeat_with(time).take(10).min_by(|left, right| left.1.total_cmp(&right.1)).unwrap()
 }
@@ -391,7 +403,7 @@ fn print(cells: &[Cell]) {
     );
     for cell in cells {
         println!(
-            "{:>5} {:>10} | {:>8.1} {:>8.3} {:>6} | {:>7.0} {:>9.2} {:>9.1} | {:>5} {:>7.0} {:>10.0}",
+            "{:>5} {:>10} | {:>8.1} {:>8.3} {:>6} | {:>7.0} {:>9.2} {:>9.3} | {:>5} {:>7.0} {:>10.0}",
             cell.nodes,
             cell.partitions,
             cell.state_bytes as f64 / 1024.0,

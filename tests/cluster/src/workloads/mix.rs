@@ -16,6 +16,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::checks::history::{History, Verdict, written};
+use crate::client::connect_with;
 use crate::reader::Reader;
 use crate::wait::eventually;
 
@@ -102,7 +103,7 @@ impl Mix {
         let connect_timeout = Duration::from_secs(30);
         let options =
             ClientOptions { timeout: plan.timeout, connect_timeout, ..ClientOptions::default() };
-        let client = |_| Client::connect(endpoints, options.clone()).wait().unwrap();
+        let client = |_| connect_with(endpoints, options.clone()).unwrap();
         let clients: Vec<_> = (0..plan.writers).map(client).collect();
         let shared = Arc::new(Shared {
             histories: clients.iter().map(|_| Mutex::default()).collect(),

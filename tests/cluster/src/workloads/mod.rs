@@ -1,5 +1,6 @@
 //! Load generators.
 
+pub mod application;
 pub mod load;
 pub mod mix;
 pub mod overload;

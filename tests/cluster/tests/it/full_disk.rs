@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Ledger, Load, Plan, Seat, Stage, Volume, eventually, patient};
-use kvcore::api::{CallOptions, Client, ClientOptions, Kind, Retune};
+use kvcore::api::{CallOptions, Client, ClientOptions, Kind, PartitionId, Retune};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long writes may take to go on once there is space.
@@ -343,4 +343,32 @@ fn a_snapshot_that_finds_no_space_where_it_is_made_is_made_when_there_is() {
     ledger.check(&client).unwrap();
     assert_clear(&ledger);
     assert!(ledger.failed.iter().any(|failed| failed.kind == Kind::StorageFull), "{ledger:?}");
+}
+
+#[test]
+fn a_split_waits_for_disk_space_and_says_so() {
+    let stage = Stage::new();
+    let Some(volume) = volume(&stage, "small") else { return };
+    let cluster =
+        Cluster::found(vec![stage.seat("full").on_volume(volume)], &flags("--partitions=1"));
+    let client = patient(&cluster.endpoints());
+    let plan = Plan { value_bytes: 16 * 1024, count: Some(200), ..Plan::endless("held") };
+    let held = Load::start(patient(&cluster.endpoints()), plan).join();
+    cluster.tune(Retune { paused: Some(true), ..Retune::default() });
+    client.split(PartitionId(0), CallOptions::default()).wait().unwrap();
+    let seat = &cluster.seats[0];
+    fill_until(seat, "the disk to be full", || {
+        if seat.status()?.full { Ok(()) } else { Err("it is not".into()) }
+    });
+    cluster.tune(Retune { paused: Some(false), ..Retune::default() });
+    eventually(PATIENCE, "the reason", || {
+        let reason = cluster.scaling().splits.remove(0).waiting_for.unwrap_or_default();
+        if reason.contains("free disk space") { Ok(()) } else { Err(reason) }
+    });
+    seat.volume().drain();
+    eventually(PATIENCE, "the split", || match cluster.scaling().partitions.len() {
+        2 => Ok(()),
+        count => Err(count),
+    });
+    held.check(&client).unwrap();
 }

@@ -43,6 +43,7 @@ mod readiness;
 mod recovery;
 mod removal;
 mod runbook;
+mod scaling;
 mod shutdown;
 mod snapshots;
 mod soak;

@@ -1,4 +1,4 @@
-//! Soak test: three nodes under mixed load and periodic faults lose no data and leak no resources.
+//! Soak test: three nodes with TLS under all operations and periodic faults lose no data and leak no resources.
 //!
 //! `make soak MINUTES=60 SEED=n` runs it at length; without `MINUTES` it takes 15 s.
 //!
@@ -10,14 +10,19 @@ use std::fmt::Write;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Direct, Mix, MixPlan, Network, Stage, descriptors, disk, memory, threads};
+use cluster::{
+    Application, Authority, Cluster, Direct, Mix, MixPlan, Network, Stage, descriptors, disk,
+    is_expected, memory, patient, threads,
+};
+use kvcore::api::{self, BackupOptions, PartitionId};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-const PARTITIONS: u16 = 16;
+/// Partitions split until there are this many.
+const PARTITIONS: usize = 24;
 /// Limits that are reached soon, so that what grows beyond them shows.
-const FLAGS: [&str; 3] = ["--partitions=16", "--log-budget=64MiB", "--memory-limit=64MiB"];
+const FLAGS: [&str; 3] = ["--partitions=8", "--log-budget=64MiB", "--memory-limit=64MiB"];
 /// How long the cluster may take to get on with it, on a machine with other things to do.
 const PATIENCE: Duration = Duration::from_secs(90);
 /// Acknowledged writes after each trouble.
@@ -47,15 +52,24 @@ enum Trouble {
     Transfers,
     /// A fourth node comes, gets its share, and leaves.
     Guest,
+    /// The widest partition splits.
+    Split,
+    /// The replication factor goes down to 2 and up again.
+    ReplicationFactor,
+    /// A backup is taken and verified.
+    Backup,
 }
 
-const TROUBLES: [Trouble; 6] = [
+const TROUBLES: [Trouble; 9] = [
     Trouble::Kill,
     Trouble::Pause,
     Trouble::Cut,
     Trouble::Restarts,
     Trouble::Transfers,
     Trouble::Guest,
+    Trouble::Split,
+    Trouble::ReplicationFactor,
+    Trouble::Backup,
 ];
 
 /// What a node takes.
@@ -89,9 +103,12 @@ impl Taken {
 
 struct Soak<'a> {
     stage: &'a Stage,
-    network: Network,
-    cluster: Cluster,
+    authority: Authority,
+    // Dropped in this order: the workloads end before their cluster.
     mix: Mix,
+    application: Application,
+    cluster: Cluster,
+    network: Network,
     random: SmallRng,
     begun: Instant,
     /// Minutes that have been told of.
@@ -117,6 +134,7 @@ impl Soak<'_> {
             *self.made.entry(trouble).or_default() += 1;
             self.mix.wait_for_more(PROGRESS, PATIENCE);
             self.cluster.wait_settled();
+            self.application.wait_for_progress(PATIENCE);
             self.mix.figures().verdict().unwrap();
         }
     }
@@ -144,11 +162,29 @@ impl Soak<'_> {
             }
             Trouble::Restarts => self.restart(),
             Trouble::Transfers => {
-                for turn in 0..usize::from(PARTITIONS) {
-                    self.cluster.hand_on(PARTITIONS, turn);
+                for (turn, it) in self.cluster.scaling().partitions.iter().enumerate() {
+                    self.cluster.transfer(PartitionId(it.partition), (any + turn) % (OLDEST + 1));
                 }
             }
             Trouble::Guest => self.invite(),
+            Trouble::Split => {
+                let partitions = self.cluster.scaling().partitions;
+                let widest = partitions.iter().map(|it| it.partition).min().unwrap();
+                if partitions.len() < PARTITIONS {
+                    self.cluster.split(widest, PATIENCE);
+                }
+            }
+            Trouble::ReplicationFactor => {
+                self.cluster.replicate(2, PATIENCE);
+                self.cluster.replicate(3, PATIENCE);
+            }
+            Trouble::Backup => {
+                let (client, file) =
+                    (patient(&self.cluster.endpoints()), self.stage.path().join("backup"));
+                let taken = client.backup(file.clone(), BackupOptions::default()).wait().unwrap();
+                assert_eq!(api::verify_backup(file, None).wait().unwrap(), taken);
+                client.close();
+            }
         }
     }
 
@@ -165,7 +201,9 @@ impl Soak<'_> {
     fn invite(&mut self) {
         let seat = self.stage.seat(&format!("guest-{}", self.guests)).on_network(&self.network);
         self.guests += 1;
-        let seat = self.cluster.have_guest(seat, &FLAGS, PATIENCE);
+        let tls = self.authority.node_flag();
+        let flags = [&FLAGS[..], &[&tls]].concat();
+        let seat = self.cluster.have_guest(self.authority.secure(seat), &flags, PATIENCE);
         std::fs::remove_dir_all(&seat.data_dir).unwrap();
     }
 
@@ -260,13 +298,18 @@ fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
     let stage = Stage::new();
     let network = Network::default();
     let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_network(&network));
-    let cluster = Cluster::found(seats.collect(), &FLAGS);
+    let authority = Authority::new(stage.path());
+    let seats = seats.map(|seat| authority.secure(seat)).collect();
+    let cluster = Cluster::found(seats, &[&FLAGS[..], &[&authority.node_flag()]].concat());
+    let application = Application::start(&cluster.endpoints());
     let mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("soak", seed));
     let mut soak = Soak {
         stage: &stage,
-        network,
-        cluster,
+        authority,
         mix,
+        application,
+        cluster,
+        network,
         random: SmallRng::seed_from_u64(seed),
         begun: Instant::now(),
         told: 0,
@@ -284,6 +327,10 @@ fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
 
     let figures = soak.mix.stop();
     println!("{figures}\ntroubles               {:?}\n{}", soak.made, table(&first, &last));
+    let report = soak.application.report();
+    println!("rounds {:?}, {} failed calls", report.rounds, report.failed.len());
+    let unexpected = Vec::from_iter(report.failed.iter().filter(|(_, error)| !is_expected(error)));
+    assert!(unexpected.is_empty(), "{unexpected:?}");
     for seat in &soak.cluster.seats {
         let checked = soak.mix.check(&Direct::to(&seat.address)).unwrap();
         println!("{} has all of {checked} keys", seat.label);

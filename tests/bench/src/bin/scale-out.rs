@@ -1,0 +1,87 @@
+//! Grows a default cluster, and measures how a fixed load spreads over the nodes' processors.
+//!
+//! All nodes share one machine, so throughput cannot grow here. The busiest node's share shows whether it could.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::Duration;
+
+use bench::{Calls, Verdict, memory, processor};
+use clap::Parser;
+use cluster::{Cluster, Stage, eventually, patient};
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Measures processor time per node and per operation as a cluster grows.
+#[derive(Parser)]
+struct CommandLine {
+    /// Cluster sizes, ascending
+    #[arg(long, value_delimiter = ',', default_value = "3,6,12")]
+    nodes: Vec<usize>,
+    /// Calls per second, half puts and half gets
+    #[arg(long, default_value_t = 2000)]
+    rate: u32,
+    /// Seconds of load at each size
+    #[arg(long, default_value_t = 20)]
+    seconds: u64,
+}
+
+fn main() -> ExitCode {
+    let line = CommandLine::parse();
+    let (stage, mut verdict) = (Stage::new(), Verdict::default());
+    let mut cluster = Cluster::of(&stage, 1, &[]);
+    for nodes in line.nodes {
+        while cluster.seats.len() < nodes {
+            cluster.add(stage.seat(&format!("node-{}", cluster.seats.len())), &[]);
+        }
+        let partitions = eventually(TIMEOUT, "the splits to finish", || {
+            sleep(Duration::from_millis(200));
+            let status = cluster.scaling();
+            let done = status.splits.is_empty() && status.partitions.len() >= 2 * nodes;
+            if done { Ok(status.partitions.len()) } else { Err(format!("{:?}", status.splits)) }
+        });
+        cluster.wait_even(TIMEOUT);
+        let idle = spent(&cluster, Duration::from_secs(5)).iter().sum::<f64>() / 5.0;
+
+        let client = patient(&cluster.endpoints());
+        let load =
+            Calls { prefix: nodes.to_string(), value_bytes: 256, rate: line.rate }.start(&client);
+        sleep(Duration::from_secs(3));
+        drop(load.phase());
+        let seconds = spent(&cluster, Duration::from_secs(line.seconds));
+        let phase = load.phase();
+        assert!(phase.failed.is_empty(), "{:?}", phase.failed);
+        load.stop().check(&client).unwrap();
+        let (all, busiest) =
+            (seconds.iter().sum::<f64>(), seconds.iter().copied().fold(0.0, f64::max));
+        println!(
+            "{nodes} nodes, {partitions} partitions: {:.0} us of server CPU per operation, p99 {:.1?}, busiest node {:.1}%, \
+             idle {:.1}% of a core per node, at most {} MiB per node",
+            all * 1e6 / phase.latencies.count() as f64,
+            phase.latencies.quantile(0.99),
+            100.0 * busiest / all,
+            100.0 * idle / nodes as f64,
+            cluster.live().map(|seat| memory(seat.pid())).max().unwrap() >> 20,
+        );
+        verdict.at_most(
+            "the busiest node's share, times the nodes",
+            busiest / all * nodes as f64,
+            1.5,
+        );
+    }
+    verdict.code()
+}
+
+/// Each node's processor seconds during the next `span`.
+fn spent(cluster: &Cluster, span: Duration) -> Vec<f64> {
+    let used = || Vec::from_iter(cluster.live().map(|seat| processor(seat.pid())));
+    let before = used();
+    sleep(span);
+    used()
+        .into_iter()
+        .zip(before)
+        .map(|(now, before)| now.saturating_sub(before).as_secs_f64())
+        .collect()
+}

@@ -1,0 +1,282 @@
+//! A workload of transactions, watches, scans, batches, leases and locks that checks each answer.
+//!
+//! Each activity has a thread and a client with default timeouts. A failed call is recorded and the activity goes on; a
+//! wrong answer is a panic of its thread, which [`Application::report`] passes on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use kvcore::api::{
+    Bytes, CallOptions, Change, Client, ClientOptions, Error, Expiry, Kind, Result, ScanOptions,
+    WatchOptions,
+};
+use kvcore::types::Token;
+use parking_lot::Mutex;
+
+use crate::client::{connect_with, patient};
+use crate::wait::eventually;
+
+const ACCOUNTS: u64 = 16;
+const BALANCE: i64 = 1000;
+const COUNTERS: u64 = 16;
+const SCANNED: u64 = 1500;
+/// The pause between two rounds of an activity.
+const PAUSE: Duration = Duration::from_millis(25);
+const TTL: Duration = Duration::from_secs(60);
+
+/// What the activities have done so far.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    /// Completed rounds of each activity.
+    pub rounds: BTreeMap<&'static str, u64>,
+    /// The failed calls, with their activity.
+    pub failed: Vec<(&'static str, Arc<Error>)>,
+}
+
+/// The running activities. They end when this is dropped.
+pub struct Application {
+    report: Arc<Mutex<Report>>,
+    stop: Arc<AtomicBool>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl Application {
+    /// Stores the initial data and starts the activities.
+    ///
+    /// # Panics
+    /// If the cluster does not answer.
+    pub fn start(endpoints: &str) -> Application {
+        let client = patient(endpoints);
+        let together = together(client.scaling(defaults()).wait().unwrap().roots);
+        for changes in [
+            puts((0..ACCOUNTS).map(|n| key("account", n)), BALANCE.to_string()),
+            puts((0..SCANNED).map(|n| key("scanned", n)), "x".repeat(1000)),
+            puts(together.iter().cloned(), String::new()),
+        ] {
+            assert!(client.batch(changes, defaults()).wait().unwrap().iter().all(Result::is_ok));
+        }
+        client.close();
+        let mut application =
+            Application { report: Arc::default(), stop: Arc::default(), threads: Vec::new() };
+        application.spawn(endpoints, "transfers", transfer);
+        application.spawn(endpoints, "audits", audit);
+        application.spawn(endpoints, "scans", scan);
+        application.spawn(endpoints, "expiry", expire);
+        application.spawn(endpoints, "watches", watch());
+        application.spawn(endpoints, "locks", lock());
+        let written = together.clone();
+        application.spawn(endpoints, "batches", move |client, round| {
+            let changes = puts(written.iter().cloned(), round.to_string());
+            client.batch(changes, defaults()).wait()?.into_iter().try_for_each(|it| it.map(drop))
+        });
+        application.spawn(endpoints, "batch reads", move |client, _| {
+            let found = client.get_many(together.clone(), defaults()).wait()?.into_iter();
+            let values =
+                found.map(|entry| Ok(entry?.unwrap().value)).collect::<Result<BTreeSet<_>>>()?;
+            assert_eq!(values.len(), 1, "a batch is visible in part: {values:?}");
+            Ok(())
+        });
+        application
+    }
+
+    fn spawn(
+        &mut self,
+        endpoints: &str,
+        name: &'static str,
+        mut activity: impl FnMut(&Client, u64) -> Result<()> + Send + 'static,
+    ) {
+        let options = ClientOptions { connect_timeout: TTL, ..ClientOptions::default() };
+        let client = connect_with(endpoints, options).unwrap();
+        let (report, stop) = (self.report.clone(), self.stop.clone());
+        report.lock().rounds.insert(name, 0);
+        self.threads.push(thread::spawn(move || {
+            for round in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+                match activity(&client, round) {
+                    Ok(()) => *report.lock().rounds.entry(name).or_default() += 1,
+                    Err(error) => report.lock().failed.push((name, error.into())),
+                }
+                thread::sleep(PAUSE);
+            }
+            client.close();
+        }));
+    }
+
+    /// What has happened so far.
+    ///
+    /// # Panics
+    /// If an activity has seen a wrong answer.
+    #[track_caller]
+    pub fn report(&self) -> Report {
+        assert!(
+            !self.threads.iter().any(JoinHandle::is_finished),
+            "an activity saw a wrong answer"
+        );
+        self.report.lock().clone()
+    }
+
+    /// Waits until each activity has completed two more rounds, one of which began after this call.
+    ///
+    /// # Panics
+    /// If that takes longer than `timeout`, or as [`report`](Application::report).
+    #[track_caller]
+    pub fn wait_for_progress(&self, timeout: Duration) {
+        let before = self.report().rounds;
+        eventually(timeout, "every activity to make progress", || {
+            let report = self.report();
+            let behind = before.iter().find(|(name, rounds)| report.rounds[*name] < *rounds + 2);
+            behind.map_or(Ok(()), |(name, _)| Err(format!("{name}; {:?}", report.failed.last())))
+        });
+    }
+}
+
+impl Drop for Application {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        let panicked = self.threads.drain(..).filter_map(|thread| thread.join().err()).count();
+        assert!(panicked == 0 || thread::panicking(), "an activity saw a wrong answer");
+    }
+}
+
+fn defaults() -> CallOptions {
+    CallOptions::default()
+}
+
+fn key(prefix: &str, number: u64) -> Bytes {
+    format!("{prefix}/{number:04}").into()
+}
+
+fn puts(keys: impl Iterator<Item = Bytes>, value: String) -> Vec<Change> {
+    let value = Bytes::from(value);
+    keys.map(|key| Change::Put { key, value: value.clone() }).collect()
+}
+
+fn number(value: Option<Bytes>) -> i64 {
+    std::str::from_utf8(&value.unwrap()).unwrap().parse().unwrap()
+}
+
+/// Keys of one root partition, which a batch changes atomically.
+fn together(roots: u16) -> Vec<Bytes> {
+    let keys = (0..).map(|n| key("together", n));
+    keys.filter(|key| Token::of(key).partition(roots).0 == 0).take(8).collect()
+}
+
+fn transfer(client: &Client, round: u64) -> Result<()> {
+    let accounts = [round, round + 1 + round / ACCOUNTS % (ACCOUNTS - 1)]
+        .map(|n| key("account", n % ACCOUNTS));
+    let change = |transaction: &kvcore::api::Transaction| {
+        for (account, amount) in accounts.iter().zip([-7, 7]) {
+            let balance = number(transaction.get(account.clone()).wait()?) + amount;
+            transaction.put(account.clone(), balance.to_string().into())?;
+        }
+        Ok(())
+    };
+    client.transact(change, defaults())
+}
+
+fn audit(client: &Client, _: u64) -> Result<()> {
+    let accounts = Vec::from_iter((0..ACCOUNTS).map(|n| key("account", n)));
+    let balances = client.transact(|it| it.get_many(accounts.clone()).wait(), defaults())?;
+    assert_eq!(balances.into_iter().map(number).sum::<i64>(), BALANCE * ACCOUNTS as i64);
+    thread::sleep(8 * PAUSE);
+    Ok(())
+}
+
+/// Scans slowly, so that a scan is open most of the time.
+fn scan(client: &Client, round: u64) -> Result<()> {
+    let (prefix, reverse) = (Some("scanned/".into()), round % 2 == 1);
+    let scan = client.scan(ScanOptions { prefix, reverse, ..ScanOptions::default() })?;
+    let mut expected =
+        (0..SCANNED).map(|n| key("scanned", if reverse { SCANNED - 1 - n } else { n }));
+    loop {
+        let page = scan.next().wait()?;
+        if page.is_empty() {
+            assert_eq!(expected.next(), None, "a scan ended early");
+            return Ok(());
+        }
+        page.into_iter().for_each(|pair| assert_eq!(Some(pair.key), expected.next()));
+        thread::sleep(4 * PAUSE);
+    }
+}
+
+/// Increments a counter and follows it with a watch, which is reopened from its cursor now and then.
+fn watch() -> impl FnMut(&Client, u64) -> Result<()> {
+    let (mut open, mut options, mut seen) =
+        (None, WatchOptions::prefix("counter/"), BTreeMap::new());
+    move |client, round| {
+        let watch = match open.take().filter(|_| round % 50 > 0) {
+            Some(watch) => watch,
+            None => client.watch(options.clone()).wait()?,
+        };
+        options.cursor = Some(watch.cursor());
+        let counter = key("counter", round % COUNTERS);
+        let value = client.increment(counter.clone(), 1, defaults()).wait()?;
+        while seen.get(&counter) != Some(&value) {
+            let event = watch.recv_timeout(TTL)?.expect("an event is missing");
+            let count = seen.entry(event.key.clone()).or_insert(0);
+            *count += 1;
+            assert_eq!(
+                number(event.value),
+                *count,
+                "an event of {:?} is lost or repeated",
+                event.key
+            );
+            options.cursor = Some(watch.cursor());
+        }
+        open = Some(watch);
+        Ok(())
+    }
+}
+
+/// Takes a lock and makes a fenced write and a conditional one.
+fn lock() -> impl FnMut(&Client, u64) -> Result<()> {
+    let mut tokens = BTreeMap::new();
+    move |client, round| {
+        let name = key("lock", round % 8);
+        let lock = client.lock(name.clone(), TTL / 4, Some(TTL)).wait()?;
+        assert!(
+            tokens.insert(name, lock.token()) < Some(lock.token()),
+            "a fencing token did not grow"
+        );
+        let guarded = key("guarded", round % 8);
+        let fenced = client.put_with(
+            guarded.clone(),
+            "a".into(),
+            Expiry::Never,
+            Some(lock.fence()),
+            defaults(),
+        );
+        let options = CallOptions { if_revision: Some(fenced.wait()?), ..defaults() };
+        client.put(guarded.clone(), "b".into(), options.clone()).wait()?;
+        match client.put(guarded, "c".into(), options).wait() {
+            Ok(_) => panic!("a revision matched twice"),
+            Err(error) if error.kind() != Kind::Conflict => Err(error),
+            Err(_) => lock.release().wait().map(drop),
+        }
+    }
+}
+
+/// Writes keys with a lease and with a TTL, and waits for their removal.
+fn expire(client: &Client, round: u64) -> Result<()> {
+    let prefix = format!("expiring/{round}");
+    let lease = client.lease(TTL, defaults()).wait()?;
+    for n in 0..4 {
+        client
+            .put_with(key(&prefix, n), "v".into(), Expiry::Lease(lease.id()), None, defaults())
+            .wait()?;
+    }
+    let count = || client.count(format!("{prefix}/").into(), defaults()).wait();
+    assert_eq!(count()?, 4, "a key of a live lease is gone");
+    let brief = Expiry::After(Duration::from_secs(1));
+    client.put_with(key(&prefix, 4), "v".into(), brief, None, defaults()).wait()?;
+    lease.revoke().wait()?;
+    eventually(TTL, "keys to expire", || {
+        thread::sleep(8 * PAUSE);
+        match count() {
+            Ok(left @ 1..) => Err(left),
+            outcome => Ok(outcome.map(drop)),
+        }
+    })
+}

@@ -1,0 +1,124 @@
+//! A cluster scales out and in under load, balances its load, and shows its splits on the command line.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use cluster::{
+    Application, Cluster, Mix, MixPlan, Stage, distkv, eventually, partition_keys, patient,
+};
+use kvcore::api::CallOptions;
+use serde_json::Value;
+
+const TIMEOUT: Duration = Duration::from_secs(240);
+
+#[test]
+#[ignore = "long: make test-full"]
+fn a_default_cluster_grows_to_twelve_nodes_and_shrinks_to_three_under_load() {
+    let stage = Stage::exclusive();
+    let mut cluster = Cluster::of(&stage, 1, &[]);
+    let application = Application::start(&cluster.endpoints());
+    let plan = MixPlan { writers: 2, ..MixPlan::seeded("mix", 1) };
+    let mut mix = Mix::start(&cluster.endpoints(), plan);
+    for (nodes, partitions) in [(3, 8), (12, 32)] {
+        let begun = Instant::now();
+        while cluster.seats.len() < nodes {
+            cluster.add(stage.seat(&format!("node-{}", cluster.seats.len())), &[]);
+        }
+        eventually(TIMEOUT, "the splits to finish", || {
+            thread::sleep(Duration::from_millis(200));
+            let status = cluster.scaling();
+            let done = status.partitions.len() == partitions && status.splits.is_empty();
+            if done { Ok(()) } else { Err(format!("{:?}", status.splits)) }
+        });
+        cluster.wait_even(TIMEOUT);
+        application.wait_for_progress(TIMEOUT);
+        println!("{nodes} nodes and {partitions} partitions after {:.1?}", begun.elapsed());
+    }
+    let ring = eventually(TIMEOUT, "every node to lead", || {
+        let ring = cluster.ring()?;
+        let all = ring.moves.is_empty() && ring.nodes.iter().all(|node| node.leaders > 0);
+        if all { Ok(ring) } else { Err(format!("{ring:?}")) }
+    });
+    let held = Vec::from_iter(ring.nodes.iter().map(|node| (node.leaders, node.replicas)));
+    println!("leaders and replicas of each node: {held:?}");
+    assert!(held.iter().all(|(_, replicas)| *replicas as f64 <= 1.25 * 32.0 * 3.0 / 12.0));
+
+    // The founder, which is the clients' only endpoint, leaves too.
+    let begun = Instant::now();
+    (0..9).for_each(|seat| cluster.leave(seat).unwrap());
+    for seat in &mut cluster.seats[..9] {
+        assert_eq!(seat.wait_exit(TIMEOUT).status.code(), Some(0));
+    }
+    cluster.wait_even(TIMEOUT);
+    println!("3 nodes after {:.1?}", begun.elapsed());
+    application.wait_for_progress(TIMEOUT);
+    let (report, figures) = (application.report(), mix.stop());
+    println!("{figures}\n{:?}", report.rounds);
+    assert!(report.failed.is_empty() && figures.errors.is_empty(), "{:?}", report.failed);
+    mix.check(&patient(&cluster.live_endpoints())).unwrap();
+}
+
+#[test]
+#[ignore = "long: make test-full"]
+fn two_hot_partitions_are_named_and_get_separate_leaders() {
+    let stage = Stage::exclusive();
+    let cluster = Cluster::of(&stage, 3, &["--partitions=8"]);
+    cluster.wait_even(TIMEOUT);
+    let hot = Vec::from_iter(
+        cluster.seats[0].led().unwrap().into_iter().take(2).map(|it| usize::from(it.0)),
+    );
+    let (client, keys, done) =
+        (patient(&cluster.endpoints()), partition_keys(8), AtomicBool::new(false));
+    let begun = Instant::now();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !done.load(Ordering::Relaxed) && begun.elapsed() < 2 * TIMEOUT {
+                let get = |turn: usize| {
+                    client.get(keys[hot[turn % 2]].clone().into(), CallOptions::default())
+                };
+                Vec::from_iter((0..64).map(get))
+                    .into_iter()
+                    .for_each(|get| drop(get.wait().unwrap()));
+                thread::sleep(Duration::from_millis(20));
+            }
+        });
+        eventually(TIMEOUT, "the hot partitions to have separate leaders", || {
+            thread::sleep(Duration::from_millis(200));
+            let all = cluster.scaling().partitions;
+            let (first, second) = (&all[hot[0]], &all[hot[1]]);
+            let apart = first.hot && second.hot && first.leader != second.leader;
+            let ring = distkv(&["ring", "--endpoints", &cluster.endpoints()]).ok();
+            let named =
+                hot.iter().all(|partition| ring.contains(&format!("partition {partition} is hot")));
+            if apart && named { Ok(()) } else { Err(format!("{first:?}, {second:?}")) }
+        });
+        done.store(true, Ordering::Relaxed);
+    });
+}
+
+#[test]
+fn commands_preview_hold_and_show_splits() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    let connection = format!("--endpoints={} --timeout=30s", cluster.endpoints());
+    let run = |line: &str| distkv(&Vec::from_iter(line.split(' ').chain(connection.split(' '))));
+    let json = |line: &str| serde_json::from_str::<Value>(&run(line).ok()).unwrap();
+    run("put key value").ok();
+    run("split 77").assert_refused("NotFound", &["77"]);
+    run("tune --split-size=1KiB").assert_refused("InvalidArgument", &["1 MiB to 1 TiB"]);
+    assert_eq!(json("plan --json --with-node=1")["splits"], Value::Array(Vec::new()));
+    assert_eq!(json("plan --json --with-node=1 --auto-split=true")["splits"][1]["into"][0], 4);
+
+    run("pause").ok();
+    assert_eq!(run("split 0 --no-wait").ok(), "splitting\n");
+    for command in ["ring", "status", "partitions"] {
+        assert!(run(command).ok().contains("distkv resume"), "{command}");
+    }
+    run("resume").ok();
+    assert_eq!(run("split 0 1").ok(), "split\n");
+    assert_eq!(json("partitions --json")["partitions"][3]["partition"], 5);
+    assert_eq!(json("status --json")["partitions"], 4);
+    assert_eq!(json("tune --json --split-size=2GiB")["split_size"], 2u64 << 30);
+    assert_eq!(run("get key").ok(), "value\n");
+}
