@@ -22,7 +22,7 @@ use parking_lot::{Mutex, RwLock};
 use super::memtable::{Frozen, Memtable};
 use super::overlay::Covered;
 use super::read_cache::ReadCache;
-use super::{Batch, Engine, Family, Part, Ranges, Run, Runs, View, patiently};
+use super::{Batch, Engine, Family, Part, Ranges, Run, RunWriter, Runs, View, patiently};
 use crate::types::{Error, Kind, Result};
 
 /// When so many full tables wait, nothing more is written.
@@ -324,6 +324,15 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         // Nobody else writes into the ranges, so nothing that hides what is imported can come.
         self.shared.hand_down_all(CATCHING_UP)?;
         self.shared.change_below(|engine| engine.import_after(ranges, runs, last, sound))
+    }
+
+    fn run_writer(&self) -> Result<Option<Box<dyn RunWriter>>> {
+        self.shared.engine.run_writer()
+    }
+
+    fn ingest(&self, run: &Run) -> Result<()> {
+        self.shared.hand_down_all(CATCHING_UP)?;
+        self.shared.change_below(|engine| engine.ingest(run))
     }
 
     /// Counts what the engine below has.

@@ -61,7 +61,7 @@ pub use memory::MemoryEngine;
 pub use page::{Item, Measure, Page};
 #[cfg(feature = "rocksdb")]
 pub use rocks::{DiskEngine, RocksEngine, RocksOptions, StoppedEngine, forget_damaged};
-pub use run::{Content, Part, Ranges, Run};
+pub use run::{Content, Part, Ranges, Run, RunWriter};
 pub use scratch::{ScratchEngine, overlaid};
 pub use single_file::WholeEngine;
 #[cfg(test)]
@@ -268,6 +268,23 @@ pub trait Engine: Send + Sync + Debug + 'static {
         last: &Batch,
         sound: &dyn Fn() -> Result<()>,
     ) -> Result<()>;
+
+    /// Starts a run, if that adds sorted data more cheaply than [`write`](Engine::write) does. Blocks.
+    ///
+    /// # Errors
+    /// `StorageFull`, `Internal`.
+    fn run_writer(&self) -> Result<Option<Box<dyn RunWriter>>> {
+        Ok(None)
+    }
+
+    /// Adds a run of this engine's [`run_writer`](Engine::run_writer), as if its pairs were written now. It may survive a
+    /// crash without earlier writes. Nobody else may write into its range meanwhile. Blocks.
+    ///
+    /// # Errors
+    /// As [`import`](Engine::import).
+    fn ingest(&self, _run: &Run) -> Result<()> {
+        Err(Error::internal("this engine does not ingest runs"))
+    }
 
     /// About how many bytes the keys from `range.start` up to but without `range.end` take. Good for
     /// balancing and for showing to people, no better.

@@ -63,6 +63,21 @@ impl fmt::Debug for Content {
     }
 }
 
+/// Writes one run of [`Family::Data`] for [`Engine::ingest`](super::Engine::ingest). Dropping it deletes the file.
+pub trait RunWriter: Send {
+    /// Appends a pair, whose key must be above all earlier ones. Blocks.
+    ///
+    /// # Errors
+    /// `StorageFull`, `Internal`.
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()>;
+
+    /// Completes and syncs the run; `None` if it has no pair. Blocks.
+    ///
+    /// # Errors
+    /// As [`put`](RunWriter::put).
+    fn finish(&mut self) -> Result<Option<Run>>;
+}
+
 /// Some pairs of one of the ranges that are walked over, ascending.
 pub(super) struct Stretch {
     /// Which range, counted from 0.

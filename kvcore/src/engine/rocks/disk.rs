@@ -18,7 +18,7 @@ use parking_lot::RwLock;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{RocksEngine, RocksOptions};
-use crate::engine::{Batch, Engine, Family, Operation, Part, Ranges, Run, Runs, View};
+use crate::engine::{Batch, Engine, Family, Operation, Part, Ranges, Run, RunWriter, Runs, View};
 use crate::types::{Error, Kind, Result};
 
 /// How long to wait for views to be let go of.
@@ -244,6 +244,14 @@ impl Engine for DiskEngine {
         sound: &dyn Fn() -> Result<()>,
     ) -> Result<()> {
         self.engine()?.import_after(ranges, runs, last, sound)
+    }
+
+    fn run_writer(&self) -> Result<Option<Box<dyn RunWriter>>> {
+        self.engine()?.run_writer()
+    }
+
+    fn ingest(&self, run: &Run) -> Result<()> {
+        self.engine()?.ingest(run)
     }
 
     fn approximate_bytes(&self, family: Family, range: std::ops::Range<Vec<u8>>) -> Result<u64> {

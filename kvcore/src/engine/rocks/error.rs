@@ -42,12 +42,13 @@ pub(super) fn on_export(error: rocksdb::Error) -> Error {
         Kind::StorageFull => Kind::StorageFull,
         _ => Kind::Internal,
     };
-    Error::new(kind, "cannot write a snapshot file").because(error)
+    Error::new(kind, "cannot write a file for a snapshot or a split").because(error)
 }
 
 /// A file that could not become one of the database's.
 pub(super) fn on_ingestion(error: rocksdb::Error) -> Error {
-    Error::new(classify(error.as_ref()), "cannot ingest a snapshot file").because(error)
+    Error::new(classify(error.as_ref()), "cannot ingest a file of a snapshot or a split")
+        .because(error)
 }
 
 /// A write or flush that failed.

@@ -18,7 +18,7 @@ use rocksdb::{ColumnFamily, IngestExternalFileOptions, LiveFile, ReadOptions};
 
 use super::{Database, RocksEngine, backlog, error, handle, options, view};
 use crate::engine::run::{Inspection, Span, disjoint};
-use crate::engine::{Batch, Content, Engine, Part, Run, erasure};
+use crate::engine::{Batch, Content, Engine, Family, Part, Run, erasure};
 use crate::types::{Error, Kind, Result};
 
 /// The folder, inside the directory of the database.
@@ -53,21 +53,25 @@ pub(super) fn import(
     sound()?;
     clear(engine, ranges)?;
     for link in &links {
-        backlog::wait(engine, ROOM)?;
-        let handle = handle(&engine.database, link.run.family)?;
-        let ingested = ingest(&engine.database, handle, &link.path);
-        ingested.map_err(|error| link.name(error::on_ingestion(error)))?;
+        add(engine, link.run.family, &link.path).map_err(|error| link.name(error))?;
     }
     write(engine, last)
 }
 
+/// Moves a valid file into the database, once level 0 has capacity.
+pub(super) fn add(engine: &RocksEngine, family: Family, path: &Path) -> Result<()> {
+    backlog::wait(engine, ROOM)?;
+    let handle = handle(&engine.database, family)?;
+    ingest(&engine.database, handle, path).map_err(error::on_ingestion)
+}
+
 /// A folder for one import, which goes with it.
-struct Place {
-    folder: PathBuf,
+pub(super) struct Place {
+    pub(super) folder: PathBuf,
 }
 
 impl Place {
-    fn new(engine: &RocksEngine) -> Result<Place> {
+    pub(super) fn new(engine: &RocksEngine) -> Result<Place> {
         let number = engine.imports.fetch_add(1, Ordering::Relaxed);
         let folder = engine.database.path().join(FOLDER).join(number.to_string());
         fs::create_dir_all(&folder)?;

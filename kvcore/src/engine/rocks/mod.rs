@@ -15,6 +15,7 @@
 //! [`Engine::failure`]); `disk` reopens or salvages the database.
 //!
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
+//! `run_writer` writes such a file pair by pair.
 //! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only.
 
 mod backlog;
@@ -23,6 +24,7 @@ mod error;
 mod export;
 mod import;
 mod options;
+mod run_writer;
 mod stopped;
 mod view;
 
@@ -46,7 +48,7 @@ pub use stopped::{Files, StoppedEngine};
 use self::backlog::Backlog;
 use self::error::Failure;
 use self::view::RocksView;
-use super::{Batch, Engine, Family, Operation, Part, Ranges, Run, Runs, View};
+use super::{Batch, Content, Engine, Family, Operation, Part, Ranges, Run, RunWriter, Runs, View};
 use crate::types::os::{PinnedPath, create_private_dir};
 use crate::types::{Error, Kind, Result};
 
@@ -299,6 +301,19 @@ impl Engine for RocksEngine {
     ) -> Result<()> {
         self.check_in_place()?;
         import::import(self, ranges, runs, last, sound)
+    }
+
+    fn run_writer(&self) -> Result<Option<Box<dyn RunWriter>>> {
+        self.check_in_place()?;
+        Ok(Some(Box::new(run_writer::FileWriter::new(self)?)))
+    }
+
+    fn ingest(&self, run: &Run) -> Result<()> {
+        self.check_in_place()?;
+        let Content::File { path, .. } = &run.content else {
+            return Err(Error::internal("the RocksDB engine cannot ingest an in-memory run"));
+        };
+        import::add(self, run.family, path)
     }
 
     /// Counts files as they lie on disk, compressed, and not what has not been flushed yet.

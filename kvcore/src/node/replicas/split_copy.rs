@@ -93,7 +93,7 @@ impl Job<'_> {
             offline::create_log(*child, log.clone()).await?;
         }
         self.erase(holds.clone()).await?;
-        self.copy(&parent).await?;
+        self.copy(&parent, &holds).await?;
         self.flush().await?;
         for log in logs {
             offline::continue_log(log).await?;
@@ -118,7 +118,7 @@ impl Job<'_> {
     }
 
     /// Copies until the parent is sealed and the children are complete.
-    async fn copy(&self, parent: &Arc<Replica>) -> Result<()> {
+    async fn copy(&self, parent: &Arc<Replica>, holds: &[Hold; 2]) -> Result<()> {
         let (core, mut flushed) = (self.core, false);
         let mut copier = parent.copier(self.state.table.layout.clone());
         self.note(|it| it.copied_bytes = 0);
@@ -126,9 +126,15 @@ impl Job<'_> {
             if core.space.level() > Level::Plenty && !parent.is_sealed() {
                 return Err(Error::new(Kind::StorageFull, "the disk is full; free disk space"));
             }
-            let group = parent.group().clone();
-            let step = blocking(move || Ok((group.look(|| copier.step())?, copier))).await?;
-            let Copied { mut batch, bytes, caught_up, complete } = step.0;
+            let (group, holds) = (parent.group().clone(), holds.clone());
+            let step = blocking(move || {
+                // A cancelled split must not erase the children while a file is still being ingested.
+                let _holds = holds;
+                let mut copied = group.look(|| copier.step())?;
+                copier.load(&mut copied).map(|()| (copied, copier))
+            });
+            let step = step.await?;
+            let Copied { mut batch, bytes, caught_up, complete, .. } = step.0;
             copier = step.1;
             // A replica is erased only after it has been stopped.
             if !core.host.replica(self.parent).is_some_and(|now| Arc::ptr_eq(&now, parent)) {

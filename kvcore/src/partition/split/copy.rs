@@ -2,6 +2,9 @@
 //!
 //! The copy is local and is not logged. A key that changes after it was copied is copied again, so after the seal the result
 //! depends only on the sealed state, and is the same on every node.
+//!
+//! Where the engine offers it, large amounts of data go into files that it ingests, which spares flushes and compactions.
+//! Changed keys wait while files are open, because ingesting would overwrite them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +12,7 @@ use std::sync::Arc;
 use super::apply::Record;
 use super::tracker::{CHANGED_BYTES, KEY_OVERHEAD, Tracker, Tracking};
 use crate::engine::keys::{self, Subject};
-use crate::engine::{BULK_BYTES, Batch, Engine, Family, Measure, Ranges};
+use crate::engine::{BULK_BYTES, Batch, Engine, Family, Measure, Operation, Ranges, RunWriter};
 use crate::partition::apply::Header;
 use crate::partition::records;
 use crate::partition::watch::apply::changes;
@@ -17,6 +20,10 @@ use crate::types::{Bug, Error, GroupId, Kind, Layout, PartitionId, Result, plant
 
 /// What one step reads of the keys that have not been copied yet, and again of those that have changed.
 const STEP: Measure = Measure { items: 16 * 1024, bytes: BULK_BYTES, whole: usize::MAX, head: 0 };
+
+/// The open files are ingested when they hold this much together, or when the changed keys weigh this much.
+const FILES_BYTES: usize = 128 * 1024 * 1024;
+const DEFERRED_BYTES: usize = CHANGED_BYTES / 4;
 
 /// A copy in progress. The children's ranges must be empty when it starts.
 pub struct Copier {
@@ -29,12 +36,16 @@ pub struct Copier {
     /// Copied keys that have changed since, and their weight.
     changed: BTreeSet<(Family, Vec<u8>)>,
     changed_bytes: usize,
+    /// A file for each child, and the bytes in both.
+    files: Option<([Box<dyn RunWriter>; 2], usize)>,
 }
 
-/// The result of a step. Its batch must be written before the next step.
+/// The result of a step. It must be passed to [`Copier::load`], and then its batch written, before the next step.
 pub struct Copied {
     /// The writes to the children.
     pub batch: Batch,
+    /// Further writes: the next page of the data, and whether more follows.
+    page: Option<(Batch, bool)>,
     /// The bytes that were copied for the first time.
     pub bytes: usize,
     /// Whether the children lack only what has changed since the step began.
@@ -54,7 +65,7 @@ impl Copier {
         let mut rest = keys::stored(GroupId::Partition(parent));
         rest.reverse();
         let (tracking, changed) = (tracker.track(), BTreeSet::new());
-        Copier { engine, layout, parent, tracking, rest, changed, changed_bytes: 0 }
+        Copier { engine, layout, parent, tracking, rest, changed, changed_bytes: 0, files: None }
     }
 
     /// Reads the next part. Blocks.
@@ -74,21 +85,26 @@ impl Copier {
             let message = "the partition changes faster than it can be copied";
             return Err(Error::new(Kind::Unavailable, message));
         }
-        let (mut batch, mut bytes) = (Batch::new(), 0);
-        while batch.bytes() < STEP.bytes
+        let (mut batch, mut bytes, mut data) = (Batch::new(), 0, None);
+        while self.files.is_none()
+            && batch.bytes() < STEP.bytes
             && let Some((family, key)) = self.changed.pop_first()
         {
             self.changed_bytes -= KEY_OVERHEAD + key.len();
             let value = self.engine.get(family, &key)?;
             self.copy(family, &key, value.as_deref(), &mut batch)?;
         }
-        if self.changed.is_empty()
+        if (self.changed.is_empty() || self.files.is_some())
             && let Some((family, mut range)) = self.rest.pop()
         {
             let page = self.engine.view()?.page(family, range.clone(), false, STEP)?;
+            let writes = match family {
+                Family::Data => &mut data.insert((Batch::new(), page.more)).0,
+                Family::Meta => &mut batch,
+            };
             for item in &page.items {
                 bytes += item.key.len() + item.value.len();
-                self.copy(family, &item.key, Some(&item.value), &mut batch)?;
+                self.copy(family, &item.key, Some(&item.value), writes)?;
             }
             if let Some(last) = page.items.last().filter(|_| page.more) {
                 range.start = [last.key.as_ref(), &[0]].concat();
@@ -99,7 +115,40 @@ impl Copier {
         if caught_up && sealed {
             self.copy_counters(&mut batch)?;
         }
-        Ok(Copied { batch, bytes, caught_up, complete: caught_up && sealed })
+        Ok(Copied { batch, page: data, bytes, caught_up, complete: caught_up && sealed })
+    }
+
+    /// Writes a step's page of data to the files, or else adds it to the step's batch. Blocks.
+    ///
+    /// # Errors
+    /// `StorageFull`, `Overloaded`, `Internal`; the copy must then start over.
+    pub fn load(&mut self, copied: &mut Copied) -> Result<()> {
+        let Some((page, more)) = copied.page.take() else { return Ok(()) };
+        if self.files.is_none()
+            && more
+            && let Some(lower) = self.engine.run_writer()?
+        {
+            self.files = self.engine.run_writer()?.map(|upper| ([lower, upper], 0));
+        }
+        let Some(([lower, upper], bytes)) = &mut self.files else {
+            page.operations().for_each(|operation| copied.batch.add(operation));
+            return Ok(());
+        };
+        let [_, second] = self.layout.children(self.parent);
+        let boundary = keys::data(GroupId::Partition(second), &[]);
+        for operation in page.operations() {
+            if let Operation::Put { key, value, .. } = operation {
+                if key < boundary.as_slice() { &mut *lower } else { &mut *upper }
+                    .put(key, value)?;
+            }
+        }
+        *bytes += page.bytes();
+        if !more || *bytes >= FILES_BYTES || self.changed_bytes >= DEFERRED_BYTES {
+            for mut file in self.files.take().into_iter().flat_map(|(files, _)| files) {
+                file.finish()?.map_or(Ok(()), |run| self.engine.ingest(&run))?;
+            }
+        }
+        Ok(())
     }
 
     /// Gives each child its share of a record, or without a value deletes that.

@@ -72,7 +72,8 @@ impl Bench {
     }
 
     fn step(&self, copier: &mut Copier) -> bool {
-        let copied = copier.step().unwrap();
+        let mut copied = copier.step().unwrap();
+        copier.load(&mut copied).unwrap();
         self.engine.write(&copied.batch).unwrap();
         copied.complete
     }
@@ -134,13 +135,30 @@ fn revision(outcome: Outcome) -> u64 {
 
 #[test]
 fn a_copy_during_writes_equals_a_copy_after_the_seal() {
-    let [mut early, mut late] = [Bench::new(), Bench::new()];
+    compare_with_a_copy_after_the_seal(Bench::new(), false);
+}
+
+#[test]
+#[cfg(feature = "rocksdb")]
+fn so_does_a_copy_through_files() {
+    use crate::engine::{BufferedEngine, DiskEngine, RocksOptions};
+    let dir = tempfile::tempdir().unwrap();
+    let disk = DiskEngine::open(&dir.path().join("state"), RocksOptions::default()).unwrap();
+    let engine = Arc::new(BufferedEngine::new(disk, 4 << 20).unwrap());
+    compare_with_a_copy_after_the_seal(Bench::open(engine, PartitionId(0), 0), true);
+    assert_eq!(std::fs::read_dir(dir.path().join("state/import")).unwrap().count(), 0);
+}
+
+fn compare_with_a_copy_after_the_seal(mut early: Bench, through_files: bool) {
+    let mut late = Bench::new();
     for bench in [&mut early, &mut late] {
         let filter = Filter { exact: false, key: Bytes::from("key 1") };
         bench.coordinate(Coordination::Subscribe { filter, journal_bytes: 1 << 20 });
         (0..600).for_each(|seed| bench.change(seed));
     }
     let mut copier = early.copier();
+    early.step(&mut copier);
+    assert_eq!(copier.files.is_some(), through_files);
     for seed in 600..1200 {
         early.change(seed);
         late.change(seed);

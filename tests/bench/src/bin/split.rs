@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bench::{Calls, Verdict, memory, processor};
 use clap::Parser;
 use cluster::{Cluster, Stage, eventually, patient};
-use kvcore::api::{CallOptions, Change, Client};
+use kvcore::api::{CallOptions, Change, Client, Retune};
 use kvcore::types::Token;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -31,6 +31,9 @@ struct CommandLine {
     /// Calls per second to that partition, and to the others together
     #[arg(long, default_value_t = 500)]
     rate: u32,
+    /// The cluster's move rate in MiB per second; 0 is the default
+    #[arg(long, default_value_t = 0)]
+    move_rate: u64,
     /// Seconds of load before the split
     #[arg(long, default_value_t = 30)]
     seconds: u64,
@@ -46,6 +49,7 @@ fn main() -> ExitCode {
     let flags = [format!("--partitions={ROOTS}"), format!("--memory-limit={}MiB", line.memory)];
     let cluster = Cluster::of(&stage, 3, &[&flags[0], &flags[1]]);
     let client = patient(&cluster.endpoints());
+    cluster.tune(Retune { move_rate: Some(line.move_rate << 20), ..Retune::default() });
     let keys = fill(&client, line.size << 20);
     wait_for_compactions(&cluster);
     println!("{keys} keys, {} MiB stored", cluster.scaling().partitions[0].bytes >> 20);

@@ -1,0 +1,45 @@
+//! Writes a run as an SST file, pair by pair. Ingesting it costs no flush and no compaction.
+
+use std::path::PathBuf;
+use std::sync::LazyLock;
+
+use rocksdb::{Options, SstFileWriter};
+
+use super::import::Place;
+use super::{RocksEngine, error, options};
+use crate::engine::{Content, Family, Run, RunWriter};
+use crate::types::Result;
+
+static OPTIONS: LazyLock<Options> = LazyLock::new(options::of_runs);
+
+pub(super) struct FileWriter {
+    writer: SstFileWriter<'static>,
+    path: PathBuf,
+    empty: bool,
+    _place: Place,
+}
+
+impl FileWriter {
+    pub(super) fn new(engine: &RocksEngine) -> Result<FileWriter> {
+        let (place, writer) = (Place::new(engine)?, SstFileWriter::create(&OPTIONS));
+        let path = place.folder.join("run.sst");
+        writer.open(&path).map_err(error::on_export)?;
+        Ok(FileWriter { writer, path, empty: true, _place: place })
+    }
+}
+
+impl RunWriter for FileWriter {
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        self.empty = false;
+        self.writer.put(key, value).map_err(error::on_export)
+    }
+
+    fn finish(&mut self) -> Result<Option<Run>> {
+        if self.empty {
+            return Ok(None);
+        }
+        self.writer.finish().map_err(error::on_export)?;
+        let content = Content::File { path: self.path.clone(), bytes: self.writer.file_size() };
+        Ok(Some(Run { family: Family::Data, content }))
+    }
+}
