@@ -154,8 +154,8 @@ enum Command {
     /// Split partitions in two, and wait until that is done.
     ///
     /// A partition serves while it is copied, and its writes pause briefly at the end. The split waits while rebalancing
-    /// is paused, or one of the partition's nodes is down or lacks space. It goes on if this command is interrupted.
-    /// Partitions cannot be merged again.
+    /// is paused, or one of the partition's nodes is down or lacks space. It goes on if this command is interrupted;
+    /// `tune --auto-split=off` withdraws it if it has not begun. Partitions cannot be merged again.
     Split(commands::split::Split),
     /// Show pending splits and replica moves, or simulate other nodes or settings; changes nothing.
     Plan(commands::plan::Plan),

@@ -30,7 +30,7 @@ impl Client {
     /// added or removed one at a time; [`ring`](Client::ring) shows progress.
     ///
     /// # Errors
-    /// `InvalidArgument` naming a setting out of range; `Unsupported` below feature level 6; as [`leave`](Client::leave).
+    /// `InvalidArgument` naming a setting out of range, or for a lower factor while a node is down; `Unsupported` below feature level 6; as [`leave`](Client::leave).
     pub fn rescale(&self, change: Rescale, options: CallOptions) -> Op<Scaling> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {

@@ -117,7 +117,11 @@ impl State {
             split_size: change.split_size.unwrap_or(before.split_size),
         };
         after.validate()?;
-        if after != before {
+        let withdrawn = change.auto_split == Some(false) && !self.scale.requested.is_empty();
+        if withdrawn {
+            self.scale.requested.clear();
+        }
+        if after != before || withdrawn {
             if after.replication_factor != before.replication_factor {
                 self.scale.replication_factor = Some(after.replication_factor);
             }

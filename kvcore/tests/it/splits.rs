@@ -205,6 +205,20 @@ fn a_batch_stays_atomic_while_its_partition_splits() {
 }
 
 #[test]
+fn large_values_of_many_leaves_are_read_together() {
+    let cluster = Cluster::start(1, 1, false);
+    let (client, keys) = (thin(&cluster), keys("k", 14));
+    split(&client, &[0, 1, 2]);
+    let value = |key: &Bytes| Bytes::from(key.repeat(200_000));
+    keys.chunks(1).for_each(|key| fill(&client, key, value(&key[0])));
+    let found = client.get_many(keys.clone(), long()).wait().unwrap();
+    assert!(
+        found.into_iter().map(|entry| entry.unwrap().unwrap().value).eq(keys.iter().map(value))
+    );
+    cluster.close();
+}
+
+#[test]
 fn a_batch_by_partition_is_sent_to_each_leaf() {
     let cluster = Cluster::start(1, 1, false);
     let (client, keys) = (thin(&cluster), keys("k", 32));
@@ -270,6 +284,13 @@ fn the_replication_factor_goes_down_and_up() {
     let error = rescale(&client, |it| it.replication_factor = Some(0)).unwrap_err();
     assert!(error.message().contains("replication_factor"), "{error}");
     cluster.stop(0);
+    eventually("all see that it is down", || {
+        (1..4).all(|node| {
+            cluster.client(node).members().wait().unwrap().iter().any(|it| it.state == "down")
+        })
+    });
+    let error = rescale(&client, |it| it.replication_factor = Some(1)).unwrap_err();
+    assert!(error.message().contains("while a node is down"), "{error}");
     cluster.restart(0);
     assert_eq!(cluster.node(0).status().wait().unwrap().replication_factor, 4);
     cluster.close();

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use clap::Args;
-use kvcore::api::{CallOptions, Client, PartitionId, Result};
+use kvcore::api::{CallOptions, Client, Error, Kind, PartitionId, Result};
 use serde::Serialize;
 
 use crate::args::endpoints::{Hearing, PERIOD, Target};
@@ -56,6 +56,16 @@ struct Requested<'a> {
 impl Split {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
+        // A split cannot be undone, so none is requested if one of the numbers is wrong.
+        let status = client.scaling(options.clone()).wait()?;
+        let listed = |id: &&u16| {
+            status.partitions.iter().any(|it| it.partition == **id)
+                || status.splits.iter().any(|it| it.partition == **id)
+        };
+        if let Some(unknown) = self.partitions.iter().find(|id| !listed(id)) {
+            let message = "no such partition, or it has split already; see `distkv partitions`";
+            return Err(Error::new(Kind::NotFound, message).with("partition", unknown));
+        }
         for partition in &self.partitions {
             client.split(PartitionId(*partition), options.clone()).wait()?;
         }

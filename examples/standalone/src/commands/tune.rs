@@ -57,11 +57,16 @@ impl Tune {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let change = self.rescale.change();
-        let scaling = match change == Rescale::default() {
-            true => scaling::fetch(&client, options.clone())?.map(|status| status.settings),
-            false => Some(client.rescale(change, options.clone()).wait()?),
+        let rescales = change != Rescale::default();
+        if rescales && self.change() != Retune::default() {
+            // The preview validates one change and the other comes first, so a bad value changes nothing.
+            client.plan_scaling(Vec::new(), Vec::new(), change, options.clone()).wait()?;
+        }
+        let tuning = client.tune(self.change(), options.clone()).wait()?;
+        let scaling = match rescales {
+            true => Some(client.rescale(change, options).wait()?),
+            false => scaling::fetch(&client, options)?.map(|status| status.settings),
         };
-        let tuning = client.tune(self.change(), options).wait()?;
         let text = match self.json {
             true => report::json(&Settings { tuning, scaling })?,
             false => draw(&tuning) + &scaling.as_ref().map(draw_scaling).unwrap_or_default(),

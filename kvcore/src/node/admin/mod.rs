@@ -270,6 +270,9 @@ pub(super) async fn manage(
             require_scaling(core, "changing the replication factor or the settings for splits")
                 .await?;
             let Rescale { replication_factor, auto_split, split_size } = change.into();
+            if let Some(factor) = replication_factor {
+                scaling::check_factor(&core.state(), factor, &present(core).await)?;
+            }
             Change::Rescale { replication_factor, auto_split, split_size }
         }
         Some(manage::Action::Split(split)) => {

@@ -1,6 +1,6 @@
 //! The report on partitions, their load and their splits. Nodes send it as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::node::context::Vitals;
 use crate::node::health::report::Size;
 use crate::node::rebalance::{skew, split_policy};
 use crate::types::config::Scaling;
-use crate::types::{NodeId, PartitionId};
+use crate::types::{Error, Kind, NodeId, PartitionId, Result};
 
 /// A partition is hot above this many times the requests that its width would get of an even load.
 const HOT: u64 = 2;
@@ -61,7 +61,7 @@ pub struct SplitStatus {
     pub into: Vec<u16>,
     /// `waiting`, `copying`, or `finishing` once those two serve.
     pub stage: String,
-    /// Why it has not begun; `None` if it has, or is about to.
+    /// Why it has not begun; `None` if it has, or is about to. After a cancellation that takes 30 s.
     pub waiting_for: Option<String>,
     /// Approximate stored bytes of the partition.
     pub bytes: u64,
@@ -92,6 +92,18 @@ pub struct PlannedSplit {
     pub reason: String,
     /// Approximate bytes that each of its nodes copies.
     pub bytes: u64,
+}
+
+/// Refuses to lower the replication factor while a node is down, which may have the replicas that would remain.
+pub(super) fn check_factor(state: &State, factor: u8, reachable: &BTreeSet<NodeId>) -> Result<()> {
+    let lower = usize::from(factor) < state.replication_factor();
+    match state.members.values().find(|it| lower && !it.dead && !reachable.contains(&it.node)) {
+        None => Ok(()),
+        Some(down) => {
+            let message = "cannot lower the replication factor while a node is down; restart or remove it first";
+            Err(Error::new(Kind::InvalidArgument, message).with("node", down.node))
+        }
+    }
 }
 
 pub(super) fn children(state: &State, partition: PartitionId) -> Vec<u16> {

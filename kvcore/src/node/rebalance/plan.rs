@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::metadata::State;
+use crate::metadata::{Member, State};
 use crate::placement::{Replica, Step, Target, Weighted, plan, target};
 use crate::types::{Error, NodeId, PartitionId, Result};
 
@@ -119,6 +119,15 @@ pub(crate) fn arrives(
         nodes.extend(step.add);
     }
     nodes.iter().filter(|node| reachable.contains(node)).count() * 2 > nodes.len()
+}
+
+/// Whether a step only removes a working replica of a node that stays, while another replica is unreachable.
+pub(crate) fn drops_needed_copy(state: &State, step: &Step, reachable: &BTreeSet<NodeId>) -> bool {
+    let stays =
+        |node| reachable.contains(&node) && state.members.get(&node).is_some_and(Member::stays);
+    step.add.is_none()
+        && step.remove.is_some_and(stays)
+        && state.destined(step.partition).iter().any(|replica| !reachable.contains(&replica.node))
 }
 
 /// How many of these replicas of a partition can be reached. One that is damaged, and is being replaced, is

@@ -45,6 +45,19 @@ fn what_a_dead_node_holds_goes_to_others() {
 }
 
 #[test]
+fn a_lower_factor_drops_no_working_copy_while_another_is_unreachable() {
+    let mut state = settled(3, 1);
+    let drop = |node| Step { partition: PartitionId(0), add: None, remove: Some(NodeId(node)) };
+    let (two, all) = (BTreeSet::from([1, 2].map(NodeId)), BTreeSet::from([1, 2, 3].map(NodeId)));
+    assert!(drops_needed_copy(&state, &drop(1), &two));
+    assert!(
+        !drops_needed_copy(&state, &drop(3), &two) && !drops_needed_copy(&state, &drop(1), &all)
+    );
+    member(&mut state, 1).leaving = true;
+    assert!(!drops_needed_copy(&state, &drop(1), &two));
+}
+
+#[test]
 fn a_death_makes_no_group_smaller_and_a_leave_does() {
     let mut state = settled(3, 16);
     member(&mut state, 2).dead = true;

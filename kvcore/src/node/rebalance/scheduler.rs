@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::capacity::Berths;
-use super::plan::{Proposal, arrives, deaths, decides, propose};
+use super::plan::{Proposal, arrives, deaths, decides, drops_needed_copy, propose};
 use super::{metadata_voters, skew, split_policy};
 use crate::metadata::{Change, State};
 use crate::node::context::Core;
@@ -275,7 +275,8 @@ impl Rebalancer {
             let blocked = begun.contains(&partition)
                 || state.is_splitting(partition)
                 || !decides(state, partition, &reachable)
-                || !arrives(state, partition, Some(step), &reachable);
+                || !arrives(state, partition, Some(step), &reachable)
+                || drops_needed_copy(state, step, &reachable);
             if blocked {
                 continue;
             }

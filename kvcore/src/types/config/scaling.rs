@@ -42,7 +42,7 @@ impl Scaling {
 pub struct Rescale {
     /// See [`Scaling::replication_factor`].
     pub replication_factor: Option<u8>,
-    /// See [`Scaling::auto_split`].
+    /// See [`Scaling::auto_split`]. `false` also withdraws the requests for splits that have not begun.
     pub auto_split: Option<bool>,
     /// See [`Scaling::split_size`].
     pub split_size: Option<u64>,

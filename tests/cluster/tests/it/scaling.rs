@@ -105,7 +105,7 @@ fn commands_preview_hold_and_show_splits() {
     let run = |line: &str| distkv(&Vec::from_iter(line.split(' ').chain(connection.split(' '))));
     let json = |line: &str| serde_json::from_str::<Value>(&run(line).ok()).unwrap();
     run("put key value").ok();
-    run("split 77").assert_refused("NotFound", &["77"]);
+    run("split 0 77").assert_refused("NotFound", &["77"]);
     run("tune --split-size=1KiB").assert_refused("InvalidArgument", &["1 MiB to 1 TiB"]);
     assert_eq!(json("plan --json --with-node=1")["splits"], Value::Array(Vec::new()));
     assert_eq!(json("plan --json --with-node=1 --auto-split=true")["splits"][1]["into"][0], 4);
@@ -115,6 +115,12 @@ fn commands_preview_hold_and_show_splits() {
     for command in ["ring", "status", "partitions"] {
         assert!(run(command).ok().contains("distkv resume"), "{command}");
     }
+    run("tune --auto-split=off").ok();
+    run("tune --replication-factor=2 --moves-per-node=0")
+        .assert_refused("InvalidArgument", &["moves_per_node"]);
+    let unchanged = json("partitions --json");
+    assert_eq!(unchanged["settings"]["replication_factor"], 3);
+    assert_eq!(unchanged["splits"], Value::Array(Vec::new()));
     run("resume").ok();
     assert_eq!(run("split 0 1").ok(), "split\n");
     assert_eq!(json("partitions --json")["partitions"][3]["partition"], 5);

@@ -4,9 +4,11 @@
 //! validated like a read-only transaction. After a conflict the keys are reserved, so that writers cannot starve the read.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use tokio::time::Instant;
 
 use super::{Named, unexpected};
@@ -16,10 +18,12 @@ use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::{self, executed};
 use crate::types::transaction::{Check, Part, Priority};
-use crate::types::{Command, Consistency, Error, Kind, Mutation, Result, Room};
+use crate::types::{Command, Consistency, Error, Kind, Mutation, Result};
 
 /// Up to this many bytes, reading the keys again is cheaper than locking them.
 const REREAD_BYTES: usize = 1024 * 1024;
+/// Leaves that are read at once. Each may answer with as much as the whole request.
+const READS_AT_ONCE: usize = 8;
 /// How long a reservation lasts if its release is lost.
 const HOLD: Duration = Duration::from_millis(600);
 
@@ -55,23 +59,19 @@ impl Named<'_> {
         Ok(message::Ttls { ttls })
     }
 
-    pub(super) async fn values(
-        self,
-        many: message::GetMany,
-        room: &Room,
-    ) -> Result<message::Values> {
+    pub(super) async fn values(self, many: message::GetMany) -> Result<message::Values> {
         let stale = Consistency::from_number(many.consistency)? == Consistency::Stale;
         let (seam, give_up) = (&self.core.seam, Instant::now() + self.timeout / 2);
         let priority = Priority { began_ms: seam.clock.wall_ms(), nonce: seam.entropy.next_u64() };
         let mut reserved = false;
         let read = loop {
-            let values = match self.read(&many, room).await {
+            let values = match self.read(&many).await {
                 Ok(values) => values,
                 failed => break failed,
             };
             match stale || self.group(&many.keys).len() < 2 {
                 true => break Ok(values),
-                false => match self.validate(&many, &values, priority, room).await {
+                false => match self.validate(&many, &values, priority).await {
                     Ok(true) => break Ok(values),
                     Ok(false) if Instant::now() < give_up => {}
                     Ok(false) => break Err(Error::locked()),
@@ -88,37 +88,42 @@ impl Named<'_> {
     }
 
     /// The values of the first keys, as many as go into one answer.
-    async fn read(self, many: &message::GetMany, room: &Room) -> Result<Vec<message::Value>> {
+    async fn read(self, many: &message::GetMany) -> Result<Vec<message::Value>> {
         let (groups, mut found) = (self.group(&many.keys), vec![None; many.keys.len()]);
         let message::GetMany { consistency, nearest, .. } = *many;
-        let reads = groups.iter().map(|(&partition, (_, keys))| {
-            Operation::GetMany(message::GetMany {
+        // The keys from this index on cannot be in the answer.
+        let cut = AtomicUsize::new(many.keys.len());
+        let reads = stream::iter(groups).map(|(partition, (indexes, mut keys))| {
+            keys.truncate(indexes.partition_point(|index| *index < cut.load(Ordering::Relaxed)));
+            let read = (!keys.is_empty()).then_some(message::GetMany {
                 partition,
-                keys: keys.clone(),
+                keys,
                 consistency,
                 nearest,
-            })
+            });
+            self.send(Vec::from_iter(read.map(Operation::GetMany)))
+                .map_ok(|results| (indexes, results))
         });
-        let mut bytes = 0;
-        for ((indexes, _), result) in groups.values().zip(self.send(reads.collect()).await?) {
+        let mut reads = reads.buffer_unordered(READS_AT_ONCE).boxed();
+        while let Some((indexes, mut results)) = reads.try_next().await? {
+            let Some(result) = results.pop() else { continue };
             let executed::Result::Values(answer) = result else { return Err(unexpected()) };
-            for (index, value) in indexes.iter().zip(answer.values) {
-                bytes += value.value.len();
-                *found.get_mut(*index).ok_or_else(unexpected)? = Some(value);
+            for (index, value) in indexes.into_iter().zip(answer.values) {
+                found
+                    .get_mut(index)
+                    .into_iter()
+                    .zip([value])
+                    .for_each(|(slot, value)| *slot = Some(value));
             }
+            let mut bytes = 0;
+            let fit = found.iter().take_while(|value: &&Option<message::Value>| {
+                bytes += value.as_ref().map_or(0, |value| value.value.len());
+                bytes <= VALUES_BYTES
+            });
+            found.truncate(fit.count().max(1));
+            cut.store(found.len(), Ordering::Relaxed);
         }
-        // Only while the answers of all leaves are held.
-        room.grow(bytes)?;
-        drop(room.split(bytes));
-        let (mut values, mut bytes) = (Vec::new(), 0);
-        for value in found.into_iter().map_while(|value| value) {
-            bytes += value.value.len();
-            if bytes > VALUES_BYTES && !values.is_empty() {
-                break;
-            }
-            values.push(value);
-        }
-        Ok(values)
+        Ok(found.into_iter().map_while(|value| value).collect())
     }
 
     /// Whether the values held at one moment.
@@ -127,12 +132,11 @@ impl Named<'_> {
         many: &message::GetMany,
         values: &[message::Value],
         priority: Priority,
-        room: &Room,
     ) -> Result<bool> {
         let bytes: usize = values.iter().map(|value| value.value.len()).sum();
         // A revision never recurs, so an unchanged one held all along. An absent key may have existed in between.
         if bytes <= REREAD_BYTES && values.iter().all(|value| value.found) {
-            let again = self.read(many, room).await?;
+            let again = self.read(many).await?;
             let revision = |value: &message::Value| value.revision;
             return Ok(again.iter().map(revision).eq(values.iter().map(revision)));
         }

@@ -89,7 +89,7 @@ impl<'a> Named<'a> {
     async fn serve(self, operation: Operation, room: &Room) -> Result<Option<executed::Result>> {
         Ok(Some(match operation {
             Operation::Scan(scan) => executed::Result::Page(self.page(scan, room).await?),
-            Operation::GetMany(many) => executed::Result::Values(self.values(many, room).await?),
+            Operation::GetMany(many) => executed::Result::Values(self.values(many).await?),
             Operation::Restore(step) => executed::Result::Found(self.restore(step).await?),
             // Reservations only affect fairness, and the caller's next one names the leaves.
             Operation::Reserve(_) => executed::Result::Granted(true),
