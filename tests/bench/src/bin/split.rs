@@ -47,18 +47,25 @@ fn main() -> ExitCode {
     let line = CommandLine::parse();
     let stage = Stage::new();
     let flags = [format!("--partitions={ROOTS}"), format!("--memory-limit={}MiB", line.memory)];
-    let cluster = Cluster::of(&stage, 3, &[&flags[0], &flags[1]]);
+    let mut cluster = Cluster::of(&stage, 3, &[&flags[0], &flags[1]]);
     let client = patient(&cluster.endpoints());
     cluster.tune(Retune { move_rate: Some(line.move_rate << 20), ..Retune::default() });
     let keys = fill(&client, line.size << 20);
-    wait_for_compactions(&cluster);
+    let calls = |prefix: &str| Calls { prefix: prefix.into(), value_bytes: 256, rate: line.rate };
+    let warm_up = calls("warm-up").start(&client);
+    sleep(Duration::from_secs(2));
+    drop(warm_up.stop());
+    settle(&mut cluster);
     println!("{keys} keys, {} MiB stored", cluster.scaling().partitions[0].bytes >> 20);
 
-    let calls = |prefix: &str| Calls { prefix: prefix.into(), value_bytes: 256, rate: line.rate };
     let own = calls("own").start_on(&client, splits);
     let others = calls("others").start_on(&client, |key| !splits(key));
-    sleep(Duration::from_secs(line.seconds));
-    let before = [own.phase(), others.phase()];
+    // The quietest interval is the baseline, so that a stall of the machine does not flatter the ratio.
+    let intervals = (0..line.seconds.div_ceil(10)).map(|_| {
+        sleep(Duration::from_secs(10));
+        [own.phase(), others.phase()]
+    });
+    let before = intervals.min_by_key(|[_, others]| others.latencies.quantile(0.99)).unwrap();
     let pids = Vec::from_iter(cluster.live().map(|seat| seat.pid()));
     let (running, ended) = mpsc::channel::<()>();
     let sampler = thread::spawn(move || {
@@ -80,8 +87,11 @@ fn main() -> ExitCode {
         ["the partition", "the others"].iter().zip(before.iter().zip(&during))
     {
         for (when, phase) in [("before", before), ("during", during)] {
-            let [p50, p99, most] = [0.5, 0.99, 1.0].map(|part| phase.latencies.quantile(part));
-            println!("{name} {when}: p50 {p50:.2?}, p99 {p99:.2?}, longest {most:.1?}");
+            let [p50, p90, p99, most] =
+                [0.5, 0.9, 0.99, 1.0].map(|part| phase.latencies.quantile(part));
+            println!(
+                "{name} {when}: p50 {p50:.2?}, p90 {p90:.2?}, p99 {p99:.2?}, longest {most:.1?}"
+            );
             assert!(phase.failed.is_empty(), "{:?}", phase.failed);
         }
     }
@@ -119,8 +129,14 @@ fn fill(client: &Client, bytes: usize) -> usize {
     }
 }
 
-/// Compactions during the baseline would flatter the ratio.
-fn wait_for_compactions(cluster: &Cluster) {
+/// Flushes the nodes by restarting them, and waits for their compactions. Those belong to the load, and not to the baseline
+/// or the split.
+fn settle(cluster: &mut Cluster) {
+    for seat in &mut cluster.seats {
+        seat.ask_to_end("TERM");
+    }
+    cluster.start_all();
+    cluster.wait_even(TIMEOUT);
     let used = || cluster.live().map(|seat| processor(seat.pid())).sum::<Duration>();
     eventually(TIMEOUT, "the nodes to be idle", || {
         let before = used();
@@ -128,4 +144,6 @@ fn wait_for_compactions(cluster: &Cluster) {
         let spent = used().saturating_sub(before);
         if spent < Duration::from_millis(200) { Ok(()) } else { Err(format!("{spent:?} in 3 s")) }
     });
+    // The file system discards deleted files later.
+    sleep(Duration::from_secs(15));
 }
