@@ -86,7 +86,7 @@ class PlannedSplit:
     """Approximate bytes that each of its nodes copies."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class ScalingPlan(Plan):
     """A `Plan` with the splits that precede its moves."""
 

@@ -1,6 +1,6 @@
 /* A partition splits without losing keys, and the scaling settings can be changed. */
 
-#define _POSIX_C_SOURCE 200809L
+#define _POSIX_C_SOURCE 200809L /* NOLINT(bugprone-reserved-identifier) */
 
 #include <time.h>
 
@@ -30,7 +30,7 @@ static distkv_bytes *take_json(distkv_future *future)
 
 static void wait_until_listed(const distkv_client *client, const char *partition)
 {
-    const struct timespec interval = {0, 20 * 1000 * 1000};
+    const struct timespec interval = {0, 20L * 1000 * 1000};
     for (time_t deadline = time(NULL) + 120;; nanosleep(&interval, NULL)) {
         distkv_bytes *json = NULL;
         OK(distkv_client_scaling_json(client, options, &json));

@@ -1,5 +1,5 @@
-import Foundation
 internal import DistkvFFI
+import Foundation
 
 extension Client {
     /// The scaling settings, each partition with its load, and the running and waiting splits.
