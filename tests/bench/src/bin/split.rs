@@ -78,15 +78,15 @@ fn main() -> ExitCode {
     let begun = Instant::now();
     cluster.split(0, TIMEOUT);
     println!("the split took {:.1?}", begun.elapsed());
-    // The parent's removal belongs to the split.
-    sleep(Duration::from_secs(5));
+    let during = [own.phase(), others.phase()];
+    // RocksDB now deletes the parent's files. What that costs depends on the file system, so it is shown separately.
+    sleep(Duration::from_secs(20));
+    let after = [own.phase(), others.phase()];
     drop(running);
     let peak = sampler.join().unwrap();
-    let during = [own.phase(), others.phase()];
-    for (name, (before, during)) in
-        ["the partition", "the others"].iter().zip(before.iter().zip(&during))
-    {
-        for (when, phase) in [("before", before), ("during", during)] {
+    for (n, name) in ["the partition", "the others"].iter().enumerate() {
+        for (when, phase) in [("before", &before[n]), ("during", &during[n]), ("after", &after[n])]
+        {
             let [p50, p90, p99, most] =
                 [0.5, 0.9, 0.99, 1.0].map(|part| phase.latencies.quantile(part));
             println!(
