@@ -9,6 +9,15 @@ fn memory(table_bytes: usize) -> BufferedEngine<MemoryEngine> {
     BufferedEngine::new(MemoryEngine::new(usize::MAX), table_bytes).unwrap()
 }
 
+/// A read is not cached if it finds the tables locked, which the flush thread may do at any time.
+fn without_flush_thread() -> BufferedEngine<MemoryEngine> {
+    let mut engine = memory(1000);
+    engine.shared.stop.store(true, Ordering::Release);
+    engine.call();
+    engine.thread.take().unwrap().join().unwrap();
+    engine
+}
+
 fn put(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Batch {
     let mut batch = Batch::new();
     batch.put(Family::Data, key, value);
@@ -115,7 +124,7 @@ fn an_engine_that_is_opened_anew_has_nothing_in_memory() {
 /// Each change reaches the engine below by another route.
 #[test]
 fn the_read_cache_serves_no_outdated_value() {
-    let engine = memory(1000);
+    let engine = without_flush_thread();
     let get = || engine.get(Family::Data, b"key").unwrap();
     let cached = || engine.shared.tables.read().cache.get(Family::Data, b"key").is_ok();
     let check = |expected: Option<&'static str>| {
@@ -154,7 +163,7 @@ fn a_read_that_a_flush_overtook_is_not_cached() {
 
 #[test]
 fn the_read_cache_stays_within_one_table() {
-    let engine = memory(1000);
+    let engine = without_flush_thread();
     let cached =
         |key: u32| engine.shared.tables.read().cache.get(Family::Data, &key.to_be_bytes()).is_ok();
     for key in 0..1000_u32 {
