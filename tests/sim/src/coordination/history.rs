@@ -77,7 +77,7 @@ pub struct Grant {
     pub token: Option<Revision>,
     pub invoked: Duration,
     pub returned: Duration,
-    /// It must last until then: one TTL after the invocation, or the last time at which `is_lost` was false, but no
+    /// It must last until then: about one TTL after the invocation, or the last time at which `is_lost` was false, but no
     /// longer than until the holder began to give it up.
     pub held_until: Duration,
     /// When its revocation or release was acknowledged.

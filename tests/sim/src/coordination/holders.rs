@@ -23,6 +23,8 @@ use crate::transactions::{Key, bytes, key, subset};
 
 /// Shorter than most faults, and often longer than a leader change.
 const TTL: Range<Duration> = Duration::from_millis(600)..Duration::from_millis(2500);
+/// After this share of its TTL without a renewal, a lock counts as lost and its own holder releases it.
+const RELIABLE: f64 = 0.99;
 /// How long a client waits for the lock.
 const WAIT: Duration = Duration::from_secs(3);
 /// The longest time between a revocation and the writes that race it.
@@ -155,7 +157,8 @@ fn hold_lock(caller: &mut Caller, owner: Client) {
     let (invoked, ttl) = (machine::elapsed(), caller.random.random_range(TTL));
     let Some(lock) = acquire(caller, &owner, ttl) else { return };
     let sampled = lock.clone();
-    let grant = record_grant(caller, (invoked, ttl), Some(lock.token()), move || sampled.is_lost());
+    let certain = (invoked, ttl.mul_f64(RELIABLE));
+    let grant = record_grant(caller, certain, Some(lock.token()), move || sampled.is_lost());
     caller.fence = Some((grant, lock.fence()));
     // One key per partition, so that the lock is in the same one or in another.
     let prefix = format!("{PREFIX}fenced ");
