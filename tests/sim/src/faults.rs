@@ -28,6 +28,8 @@ const MIDDLE: Duration = Duration::from_millis(300);
 const WRONG: i64 = 100;
 /// The fewest nodes that others may leave behind, and of which one may lose what it had.
 const FEWEST: usize = 3;
+/// The host of the thin clients.
+const CLIENTS: HostId = 0;
 /// What a node says that has to begin as a new one.
 const REMOVED: &str = "was removed from the cluster";
 
@@ -52,6 +54,7 @@ enum Kind {
     LostDisk,
     OldCopy,
     CutLink,
+    LostResponses,
     WrongCalendar,
     Join,
     Leave,
@@ -104,7 +107,8 @@ const KINDS: [Kind; 19] = [
 
 /// The names of all kinds, as they are counted.
 pub fn names() -> impl Iterator<Item = String> {
-    KINDS.iter().chain(&CHANGES).map(|kind| format!("{kind:?}")).chain(STAGES.map(at_stage))
+    let kinds = KINDS.iter().chain(&CHANGES).chain(&[Kind::LostResponses]);
+    kinds.map(|kind| format!("{kind:?}")).chain(STAGES.map(at_stage))
 }
 
 fn at_stage(stage: &str) -> String {
@@ -203,6 +207,10 @@ impl Trouble {
         let chosen = allowed.choose(&mut self.random)?;
         self.client.split(PartitionId(chosen.partition), CallOptions::default()).wait().ok()?;
         let Some(stage) = STAGES.get(self.random.random_range(0..=STAGES.len())) else {
+            // Writes that the parent has applied are then retried in its children.
+            if self.random.random_bool(0.5) {
+                self.inject(Kind::LostResponses, 0, seats);
+            }
             return Some(());
         };
         let reached = || {
@@ -371,6 +379,10 @@ impl Trouble {
                 let other = others.choose(&mut self.random)?.host();
                 machine::link(host, other, Link::cut());
                 machine::link(other, host, Link::cut());
+                Some(Some(Cure::Links))
+            }
+            Kind::LostResponses => {
+                seats.iter().for_each(|seat| machine::link(seat.host(), CLIENTS, Link::cut()));
                 Some(Some(Cure::Links))
             }
             Kind::WrongCalendar => {

@@ -15,6 +15,7 @@ mod faults;
 mod machine;
 mod nodes;
 mod partial;
+mod retries;
 mod runs;
 mod scaling;
 mod scenario;

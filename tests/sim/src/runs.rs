@@ -12,8 +12,9 @@ use crate::faults;
 use crate::machine;
 use crate::scenario::Told;
 
-/// Seconds of real time that a story may take; most take three.
-const LONGEST: &str = "600";
+/// Seconds of real time that a seed may take for each host, and the exit code of `timeout` after that.
+const SECONDS_PER_HOST: usize = 90;
+const TIMED_OUT: i32 = 124;
 /// Lines that are shown of what a process said that ended in the middle, if nobody panicked.
 const SHOWN: usize = 6;
 /// So many seeds have had every kind of trouble.
@@ -65,7 +66,9 @@ pub fn run(options: &Options) -> ExitCode {
 
 fn tell(seed: u64, options: &Options, plant: Option<&str>) -> Result<Told, String> {
     let mut command = Command::new("timeout");
-    command.arg(LONGEST).arg(std::env::current_exe().unwrap()).arg("--seed").arg(seed.to_string());
+    let limit = SECONDS_PER_HOST * options.hosts;
+    command.arg(limit.to_string()).arg(std::env::current_exe().unwrap());
+    command.arg("--seed").arg(seed.to_string());
     command.arg("--hosts").arg(options.hosts.to_string());
     if options.quiet {
         command.arg("--quiet");
@@ -76,7 +79,10 @@ fn tell(seed: u64, options: &Options, plant: Option<&str>) -> Result<Told, Strin
     if let Some(bug) = plant {
         command.arg("--plant").arg(bug);
     }
-    let Output { stdout, stderr, .. } = command.output().unwrap();
+    let Output { stdout, stderr, status } = command.output().unwrap();
+    if status.code() == Some(TIMED_OUT) {
+        return Err(format!("it did not end within {limit} s of real time"));
+    }
     let told = String::from_utf8_lossy(&stdout);
     told.lines().last().and_then(|line| serde_json::from_str(line).ok()).ok_or_else(|| {
         let said = String::from_utf8_lossy(&stderr);

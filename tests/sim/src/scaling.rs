@@ -78,7 +78,8 @@ impl Batches {
     }
 }
 
-fn goes_on(over: &AtomicBool, pause: Duration) -> bool {
+/// Sleeps, and returns whether the workload continues.
+pub fn goes_on(over: &AtomicBool, pause: Duration) -> bool {
     thread::sleep(pause);
     rest();
     !over.load(Ordering::Relaxed)

@@ -15,6 +15,7 @@ use crate::coordination::Coordination;
 use crate::faults::Trouble;
 use crate::machine::{self, HostId};
 use crate::nodes::{PARTITIONS, Seat, address};
+use crate::retries::Retries;
 use crate::scaling::{Batches, Scaling};
 use crate::transactions::{self, Transactions};
 use crate::{checks, partial};
@@ -81,6 +82,7 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     let scaling = Scaling::of(seed, options.hosts);
     wait(RECOVERY, || scaling.configure(&client))?;
     let batches = Batches::start(&endpoints, seed);
+    let retries = Retries::start(&endpoints);
     let mut coordination = Coordination::start(&endpoints, &seats, seed);
     let callers = Callers::start(CALLERS, &endpoints, seed, scaling);
     let mut transactions = Transactions::new(&endpoints, seed);
@@ -128,12 +130,13 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     coordination.stop();
     callers.stop();
     batches.stop();
+    retries.stop();
     let recovered = recovered.and_then(|()| transactions.check_locks(&seats, &client));
     transactions.join();
     told.transactions = transactions.counts();
     told.backups = backups.counts();
     let mut seen = callers.end();
-    told.operations = seen.len() + batches.end()? as usize;
+    told.operations = seen.len() + (batches.end()? + retries.end()?) as usize;
     trouble.complaint.map_or(Ok(()), Err)?;
     // What was seen says more than that something is still amiss.
     checks::linearizable(&seen)?;
