@@ -40,6 +40,7 @@ pub struct Report {
 pub struct Application {
     report: Arc<Mutex<Report>>,
     stop: Arc<AtomicBool>,
+    paused: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -59,8 +60,12 @@ impl Application {
             assert!(client.batch(changes, defaults()).wait().unwrap().iter().all(Result::is_ok));
         }
         client.close();
-        let mut application =
-            Application { report: Arc::default(), stop: Arc::default(), threads: Vec::new() };
+        let mut application = Application {
+            report: Arc::default(),
+            stop: Arc::default(),
+            paused: Arc::default(),
+            threads: Vec::new(),
+        };
         application.spawn(endpoints, "transfers", transfer);
         application.spawn(endpoints, "audits", audit);
         application.spawn(endpoints, "scans", scan);
@@ -90,7 +95,7 @@ impl Application {
     ) {
         let options = ClientOptions { connect_timeout: TTL, ..ClientOptions::default() };
         let client = connect_with(endpoints, options).unwrap();
-        let (report, stop) = (self.report.clone(), self.stop.clone());
+        let (report, stop, paused) = (self.report.clone(), self.stop.clone(), self.paused.clone());
         report.lock().rounds.insert(name, 0);
         self.threads.push(thread::spawn(move || {
             for round in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
@@ -99,9 +104,17 @@ impl Application {
                     Err(error) => report.lock().failed.push((name, error.into())),
                 }
                 thread::sleep(PAUSE);
+                while paused.load(Ordering::Relaxed) && !stop.load(Ordering::Relaxed) {
+                    thread::sleep(PAUSE);
+                }
             }
             client.close();
         }));
+    }
+
+    /// Pauses the activities after their current rounds, or resumes them. Their clients and watches stay open.
+    pub fn set_paused(&self, paused: bool) {
+        self.paused.store(paused, Ordering::Relaxed);
     }
 
     /// What has happened so far.

@@ -19,7 +19,8 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-/// Partitions split until there are this many.
+/// The partitions at the first sample, and at most. Each takes memory, so the two samples must have about as many.
+const SAMPLED_PARTITIONS: usize = 22;
 const PARTITIONS: usize = 24;
 /// Limits that are reached soon, so that what grows beyond them shows.
 const FLAGS: [&str; 3] = ["--partitions=8", "--log-budget=64MiB", "--memory-limit=64MiB"];
@@ -167,13 +168,7 @@ impl Soak<'_> {
                 }
             }
             Trouble::Guest => self.invite(),
-            Trouble::Split => {
-                let partitions = self.cluster.scaling().partitions;
-                let widest = partitions.iter().map(|it| it.partition).min().unwrap();
-                if partitions.len() < PARTITIONS {
-                    self.cluster.split(widest, PATIENCE);
-                }
-            }
+            Trouble::Split => _ = self.split_below(PARTITIONS),
             Trouble::ReplicationFactor => {
                 self.cluster.replicate(2, PATIENCE);
                 self.cluster.replicate(3, PATIENCE);
@@ -186,6 +181,15 @@ impl Soak<'_> {
                 client.close();
             }
         }
+    }
+
+    /// Splits the widest partition if there are fewer than `limit`, and returns whether it did.
+    fn split_below(&mut self, limit: usize) -> bool {
+        let partitions = self.cluster.scaling().partitions;
+        if partitions.len() < limit {
+            self.cluster.split(partitions.iter().map(|it| it.partition).min().unwrap(), PATIENCE);
+        }
+        partitions.len() < limit
     }
 
     /// Restarts all but the oldest, one after the other.
@@ -244,12 +248,15 @@ impl Soak<'_> {
         self.restart();
         let (until, last) = (Instant::now() + calm, calm / 4);
         self.live(calm - last);
+        // Its blocking reads keep a varying number of pool threads alive.
+        self.application.set_paused(true);
         let mut least = self.take();
         while Instant::now() < until {
             self.live(last / 20);
             let now = self.take();
             least = least.into_iter().zip(now).map(|(least, now)| least.least(now)).collect();
         }
+        self.application.set_paused(false);
         least
     }
 
@@ -320,6 +327,7 @@ fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
     let (sixth, peace) = ((span / 6).min(FIRST), (span / 60).min(Duration::from_secs(20)));
     let calm = sixth / 2;
     soak.suffer(sixth - calm, peace);
+    while span >= TELLING && soak.split_below(SAMPLED_PARTITIONS) {}
     let first = soak.read(calm);
     println!("first reading\n{}", table(&first, &first));
     soak.suffer(span - calm, peace);
