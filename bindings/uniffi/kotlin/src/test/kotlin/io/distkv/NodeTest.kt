@@ -88,9 +88,9 @@ class NodeTest {
     @Test
     fun `the threads of a node end with it, also those that called back`() = runBlocking {
         fun known() = Thread.getAllStackTraces().keys.filter { it.name == "distkv" }.toSet()
-        // A start that was cancelled before may still be ending.
-        val others = known()
         val own = Node.start(partitions = 1).use { node ->
+            // This includes the thread that reported the start, which ends by itself.
+            val others = known()
             // An answer that is there at once comes without a thread of the node.
             withTimeout(30.seconds) {
                 while ((known() - others).isEmpty()) node.client().put("a", "b")
