@@ -161,18 +161,19 @@ impl Copier {
     ) -> Result<()> {
         let subject = keys::subject(family, key)
             .ok_or_else(|| Error::new(Kind::Corruption, "a stored record is of no known kind"))?;
-        let children @ [lower, upper] = self.layout.children(self.parent);
-        let only = match (subject, value) {
-            (Subject::Group, _) => return Ok(()),
-            (Subject::Session, _) if planted(Bug::UninheritedSessions) => return Ok(()),
+        let children = self.layout.children(self.parent);
+        let (lower, upper) = children.split_at(1);
+        let receivers: &[PartitionId] = match (subject, value) {
+            (Subject::Group, _) => &[],
+            (Subject::Session, _) if planted(Bug::UninheritedSessions) => &[],
             (Subject::Key(key), _) | (Subject::KeyInValue, Some(key)) => {
-                Some(if self.layout.holds(lower, key) { lower } else { upper })
+                if self.layout.holds(children[0], key) { lower } else { upper }
             }
             // Steps that are addressed to a partition that has split go to its first leaf.
-            (Subject::Decision, _) => Some(lower),
-            _ => None,
+            (Subject::Decision, _) => lower,
+            _ => children.as_slice(),
         };
-        for child in children.into_iter().filter(|child| only.is_none_or(|only| only == *child)) {
+        for &child in receivers {
             let key = keys::regrouped(key, GroupId::Partition(child));
             match value {
                 None => batch.delete(family, key),
