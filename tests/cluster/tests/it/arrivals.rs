@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cluster::{Ledger, Load, Plan, Seat, Stage, eventually, patient};
+use kvcore::api::CallOptions;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// So many partitions that the other node is sure to get one.
@@ -85,19 +86,37 @@ impl Arrival {
         })
     }
 
-    /// Waits until the taker is the only one to have a partition.
+    /// Waits until the taker leads a partition that came as a snapshot. Others may come through the log, and a snapshot
+    /// of a partition that has not moved yet is simply sent again.
     #[track_caller]
     fn wait_until_it_leads(&self) {
-        eventually(PATIENCE, "it to lead something", || {
-            let status = self.taker.status()?;
-            if status.leaders > 0 { Ok(()) } else { Err(format!("{status:?}")) }
+        let client = patient(&self.giver.address);
+        eventually(PATIENCE, "it to lead a marked partition", || {
+            let node = Some(self.taker.status()?.node);
+            let status = client.scaling(CallOptions::default()).wait();
+            let partitions = status.map_err(|error| error.to_string())?.partitions;
+            let marked = self.find_marked();
+            let is_marked = |partition: u16| {
+                let prefix = format!("in-{partition}-");
+                marked
+                    .iter()
+                    .any(|it| it.file_name().unwrap().to_str().unwrap().starts_with(&prefix))
+            };
+            match partitions.iter().any(|it| it.leader == node && is_marked(it.partition)) {
+                true => Ok(()),
+                false => Err(format!("{marked:?} {partitions:?}")),
+            }
         });
     }
 
-    fn note_marked(&mut self) {
+    fn find_marked(&self) -> Vec<PathBuf> {
         let folders = fs::read_dir(self.taker.data_dir.join("snapshots")).unwrap();
         let folders = folders.map(|folder| folder.unwrap().path());
-        self.marked = folders.filter(|folder| folder.join("mark").exists()).collect();
+        folders.filter(|folder| folder.join("mark").exists()).collect()
+    }
+
+    fn note_marked(&mut self) {
+        self.marked = self.find_marked();
         assert!(!self.marked.is_empty(), "nothing has arrived");
     }
 
