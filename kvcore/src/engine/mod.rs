@@ -83,6 +83,8 @@ pub enum Family {
 
 /// A page of at least this many bytes does not displace what is cached.
 pub const BULK_BYTES: usize = 2 * 1024 * 1024;
+/// Neither does a page with room for at least this many pairs, which is more than a client can ask for.
+pub const BULK_ITEMS: usize = 32 * 1024;
 
 /// What [`Engine::export`] makes, one run for each call of `next`.
 pub type Runs = Box<dyn Iterator<Item = Result<Run>> + Send>;

@@ -15,7 +15,7 @@
 //! [`Engine::failure`]); `disk` reopens or salvages the database.
 //!
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
-//! `run_writer` writes such a file pair by pair.
+//! `run_writer` writes such a file pair by pair, on Linux through `spool`.
 //! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only.
 
 mod backlog;
@@ -25,6 +25,8 @@ mod export;
 mod import;
 mod options;
 mod run_writer;
+#[cfg(target_os = "linux")]
+mod spool;
 mod stopped;
 mod view;
 

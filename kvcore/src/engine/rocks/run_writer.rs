@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 use rocksdb::{Options, SstFileWriter};
 
 use super::import::Place;
+#[cfg(target_os = "linux")]
+use super::spool::Spool;
 use super::{RocksEngine, error, options};
 use crate::engine::{Content, Family, Run, RunWriter};
 use crate::types::Result;
@@ -16,6 +18,8 @@ pub(super) struct FileWriter {
     writer: SstFileWriter<'static>,
     path: PathBuf,
     empty: bool,
+    #[cfg(target_os = "linux")]
+    spool: Option<Spool>,
     _place: Place,
 }
 
@@ -23,14 +27,32 @@ impl FileWriter {
     pub(super) fn new(engine: &RocksEngine) -> Result<FileWriter> {
         let (place, writer) = (Place::new(engine)?, SstFileWriter::create(&OPTIONS));
         let path = place.folder.join("run.sst");
+        // A sandbox may lack `memfd_create` or `/proc`.
+        #[cfg(target_os = "linux")]
+        if let Ok((spool, input)) = Spool::new(&path)
+            && writer.open(input).is_ok()
+        {
+            return Ok(FileWriter { writer, path, empty: true, spool: Some(spool), _place: place });
+        }
         writer.open(&path).map_err(error::on_export)?;
-        Ok(FileWriter { writer, path, empty: true, _place: place })
+        Ok(FileWriter {
+            writer,
+            path,
+            empty: true,
+            #[cfg(target_os = "linux")]
+            spool: None,
+            _place: place,
+        })
     }
 }
 
 impl RunWriter for FileWriter {
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         self.empty = false;
+        #[cfg(target_os = "linux")]
+        if let Some(spool) = &mut self.spool {
+            spool.advance(key.len() + value.len())?;
+        }
         self.writer.put(key, value).map_err(error::on_export)
     }
 
@@ -39,6 +61,10 @@ impl RunWriter for FileWriter {
             return Ok(None);
         }
         self.writer.finish().map_err(error::on_export)?;
+        #[cfg(target_os = "linux")]
+        if let Some(spool) = &mut self.spool {
+            spool.finish()?;
+        }
         let content = Content::File { path: self.path.clone(), bytes: self.writer.file_size() };
         Ok(Some(Run { family: Family::Data, content }))
     }

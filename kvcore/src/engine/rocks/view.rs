@@ -12,7 +12,7 @@ use self_cell::self_cell;
 use super::options::{MIB, TOMBSTONES};
 use super::{Database, error, handle};
 use crate::engine::page::Filling;
-use crate::engine::{BULK_BYTES, Family, Measure, Page, View};
+use crate::engine::{BULK_BYTES, BULK_ITEMS, Family, Measure, Page, View};
 use crate::types::Result;
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, Database>;
@@ -83,7 +83,7 @@ impl View for RocksView {
         let mut options = ReadOptions::default();
         if measure.bytes >= COPY_BYTES {
             read_once(&mut options);
-        } else if measure.bytes >= BULK_BYTES {
+        } else if measure.bytes >= BULK_BYTES || measure.items >= BULK_ITEMS {
             // Reading ahead in every file would read several times the page.
             options.fill_cache(false);
         } else if family == Family::Data && self.has_unflushed_tombstones()? {

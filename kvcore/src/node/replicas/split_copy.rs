@@ -18,6 +18,9 @@ use crate::wal::Tag;
 
 /// The pause between two steps of a copy that has caught up, and before a write that the engine has refused is repeated.
 const STEP: Duration = Duration::from_millis(20);
+/// A step copies what the move rate allows in 2 ms, so that it delays no request for long, but at least this many bytes.
+const STEPS_PER_SECOND: u64 = 512;
+const STEP_BYTES: usize = 32 * 1024;
 /// The pause after a failure, and the failures after which the split should be cancelled.
 const RETRY: Duration = Duration::from_millis(500);
 const FAILURES: u32 = 3;
@@ -126,11 +129,15 @@ impl Job<'_> {
             if core.space.level() > Level::Plenty && !parent.is_sealed() {
                 return Err(Error::new(Kind::StorageFull, "the disk is full; free disk space"));
             }
+            let limit = match parent.is_sealed() {
+                true => usize::MAX,
+                false => STEP_BYTES.max((core.move_rate() / STEPS_PER_SECOND) as usize),
+            };
             let (group, holds) = (parent.group().clone(), holds.clone());
             let step = blocking(move || {
                 // A cancelled split must not erase the children while a file is still being ingested.
                 let _holds = holds;
-                let mut copied = group.look(|| copier.step())?;
+                let mut copied = group.look(|| copier.step(limit))?;
                 copier.load(&mut copied).map(|()| (copied, copier))
             });
             let step = step.await?;

@@ -12,14 +12,16 @@ use std::sync::Arc;
 use super::apply::Record;
 use super::tracker::{CHANGED_BYTES, KEY_OVERHEAD, Tracker, Tracking};
 use crate::engine::keys::{self, Subject};
-use crate::engine::{BULK_BYTES, Batch, Engine, Family, Measure, Operation, Ranges, RunWriter};
+use crate::engine::{
+    BULK_BYTES, BULK_ITEMS, Batch, Engine, Family, Measure, Operation, Ranges, RunWriter,
+};
 use crate::partition::apply::Header;
 use crate::partition::records;
 use crate::partition::watch::apply::changes;
 use crate::types::{Bug, Error, GroupId, Kind, Layout, PartitionId, Result, planted};
 
-/// What one step reads of the keys that have not been copied yet, and again of those that have changed.
-const STEP: Measure = Measure { items: 16 * 1024, bytes: BULK_BYTES, whole: usize::MAX, head: 0 };
+/// Files are not worth their syncs for less data than this.
+const SMALL_BYTES: usize = 1024 * 1024;
 
 /// The open files are ingested when they hold this much together, or when the changed keys weigh this much.
 const FILES_BYTES: usize = 128 * 1024 * 1024;
@@ -36,6 +38,8 @@ pub struct Copier {
     /// Copied keys that have changed since, and their weight.
     changed: BTreeSet<(Family, Vec<u8>)>,
     changed_bytes: usize,
+    /// The bytes that have been copied for the first time.
+    bytes: usize,
     /// A file for each child, and the bytes in both.
     files: Option<([Box<dyn RunWriter>; 2], usize)>,
 }
@@ -65,14 +69,24 @@ impl Copier {
         let mut rest = keys::stored(GroupId::Partition(parent));
         rest.reverse();
         let (tracking, changed) = (tracker.track(), BTreeSet::new());
-        Copier { engine, layout, parent, tracking, rest, changed, changed_bytes: 0, files: None }
+        Copier {
+            engine,
+            layout,
+            parent,
+            tracking,
+            rest,
+            changed,
+            changed_bytes: 0,
+            bytes: 0,
+            files: None,
+        }
     }
 
-    /// Reads the next part. Blocks.
+    /// Reads keys that have changed, and then up to `limit` bytes that have not been copied yet. Blocks.
     ///
     /// # Errors
     /// `Unavailable` if the copy must start over; `Corruption`, `Internal`.
-    pub fn step(&mut self) -> Result<Copied> {
+    pub fn step(&mut self, limit: usize) -> Result<Copied> {
         let (changed, sealed) = self.tracking.take()?;
         for (family, key) in changed {
             let ahead = self.rest.iter().any(|(of, range)| *of == family && range.contains(&key));
@@ -87,7 +101,7 @@ impl Copier {
         }
         let (mut batch, mut bytes, mut data) = (Batch::new(), 0, None);
         while self.files.is_none()
-            && batch.bytes() < STEP.bytes
+            && batch.bytes() < BULK_BYTES
             && let Some((family, key)) = self.changed.pop_first()
         {
             self.changed_bytes -= KEY_OVERHEAD + key.len();
@@ -97,7 +111,8 @@ impl Copier {
         if (self.changed.is_empty() || self.files.is_some())
             && let Some((family, mut range)) = self.rest.pop()
         {
-            let page = self.engine.view()?.page(family, range.clone(), false, STEP)?;
+            let measure = Measure::of(BULK_ITEMS, limit.min(BULK_BYTES));
+            let page = self.engine.view()?.page(family, range.clone(), false, measure)?;
             let writes = match family {
                 Family::Data => &mut data.insert((Batch::new(), page.more)).0,
                 Family::Meta => &mut batch,
@@ -111,6 +126,7 @@ impl Copier {
                 self.rest.push((family, range));
             }
         }
+        self.bytes += bytes;
         let caught_up = self.rest.is_empty() && self.changed.is_empty();
         if caught_up && sealed {
             self.copy_counters(&mut batch)?;
@@ -126,6 +142,7 @@ impl Copier {
         let Some((page, more)) = copied.page.take() else { return Ok(()) };
         if self.files.is_none()
             && more
+            && self.bytes >= SMALL_BYTES
             && let Some(lower) = self.engine.run_writer()?
         {
             self.files = self.engine.run_writer()?.map(|upper| ([lower, upper], 0));

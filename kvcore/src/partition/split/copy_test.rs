@@ -71,8 +71,8 @@ impl Bench {
         Copier::new(self.engine.clone(), &self.partition.tracker, Layout::new(1), self.id)
     }
 
-    fn step(&self, copier: &mut Copier) -> bool {
-        let mut copied = copier.step().unwrap();
+    fn step(&self, copier: &mut Copier, limit: usize) -> bool {
+        let mut copied = copier.step(limit).unwrap();
         copier.load(&mut copied).unwrap();
         self.engine.write(&copied.batch).unwrap();
         copied.complete
@@ -80,7 +80,7 @@ impl Bench {
 
     fn split(mut self, mut copier: Copier) -> [Bench; 2] {
         assert_eq!(self.coordinate(Coordination::Seal(ReplicaId(9))), Outcome::Found(true));
-        while !self.step(&mut copier) {}
+        while !self.step(&mut copier, 32 * 1024) {}
         Layout::new(1)
             .children(self.id)
             .map(|child| Bench::open(self.engine.clone(), child, self.index))
@@ -157,12 +157,14 @@ fn compare_with_a_copy_after_the_seal(mut early: Bench, through_files: bool) {
         (0..600).for_each(|seed| bench.change(seed));
     }
     let mut copier = early.copier();
-    early.step(&mut copier);
+    early.step(&mut copier, 100_000);
+    assert!(copier.files.is_none() && (1..=100_000).contains(&copier.bytes));
+    early.step(&mut copier, usize::MAX);
     assert_eq!(copier.files.is_some(), through_files);
     for seed in 600..1200 {
         early.change(seed);
         late.change(seed);
-        assert!(seed % 50 != 0 || !early.step(&mut copier));
+        assert!(seed % 50 != 0 || !early.step(&mut copier, usize::MAX));
     }
     let ([early, _], [late, _]) = (early.split(copier), late.split_now());
     assert_eq!(CHILDREN.map(|id| early.stored(id)), CHILDREN.map(|id| late.stored(id)));
@@ -261,5 +263,5 @@ fn a_snapshot_ends_the_copy() {
     let mut bench = Bench::new();
     let mut copier = bench.copier();
     bench.partition.load().unwrap();
-    assert_eq!(copier.step().err().map(|error| error.kind()), Some(Kind::Unavailable));
+    assert_eq!(copier.step(usize::MAX).err().map(|error| error.kind()), Some(Kind::Unavailable));
 }
