@@ -397,8 +397,8 @@ bench-backup: SIZES ?= 500MiB 5GiB
 bench-backup: $(BINARY) ## check the targets of backup and restore; needs about 6 times the largest size on disk: SIZES="500MiB 5GiB"
 	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) backup -- $(SIZES)
 
-bench-scaling: $(BINARY) ## check the targets for splitting 1 GiB and for the load on 3, 6 and 12 nodes (7 minutes, 12 GiB of disk)
-	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) split; $(BENCH) scale-out
+bench-scaling: $(BINARY) ## check the targets for splitting 1 GiB and for the load on 3, 6 and 12 nodes (8 minutes, 12 GiB of disk): RATE=n calls a second during the split
+	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) scale-out; $(BENCH) split $(if $(RATE),-- --rate $(RATE))
 
 bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))

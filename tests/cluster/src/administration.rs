@@ -81,8 +81,12 @@ impl Cluster {
     pub fn split(&self, partition: u16, timeout: Duration) {
         let client = patient(&self.live_endpoints());
         client.split(PartitionId(partition), CallOptions::default()).wait().unwrap();
+        let begun = Instant::now();
         eventually(timeout, "the split to finish", || {
-            thread::sleep(Duration::from_millis(100));
+            // Each query makes every node estimate its sizes, which would show in a benchmark's latencies.
+            let interval =
+                begun.elapsed().clamp(Duration::from_millis(100), Duration::from_secs(1));
+            thread::sleep(interval);
             let status = client.scaling(CallOptions::default()).wait().unwrap();
             let gone = status.partitions.iter().all(|it| it.partition != partition);
             if gone && status.splits.is_empty() {
