@@ -27,7 +27,7 @@ impl FileWriter {
     pub(super) fn new(engine: &RocksEngine) -> Result<FileWriter> {
         let (place, writer) = (Place::new(engine)?, SstFileWriter::create(&OPTIONS));
         let path = place.folder.join("run.sst");
-        // A sandbox may lack `memfd_create` or `/proc`.
+        // A sandbox may lack `memfd_create`, hole punching or `/proc`.
         #[cfg(target_os = "linux")]
         if let Ok((spool, input)) = Spool::new(&path)
             && writer.open(input).is_ok()

@@ -28,8 +28,13 @@ pub(super) struct Spool {
 
 impl Spool {
     /// Creates the file at `path`. Returns the spool, and the path to write to instead.
+    /// Fails if the system cannot create a file in memory, or free a part of it.
     pub(super) fn new(path: &Path) -> io::Result<(Spool, PathBuf)> {
-        let memory = File::from(rustix::fs::memfd_create("distkv-spool", MemfdFlags::CLOEXEC)?);
+        Spool::over(rustix::fs::memfd_create("distkv-spool", MemfdFlags::CLOEXEC)?.into(), path)
+    }
+
+    fn over(memory: File, path: &Path) -> io::Result<(Spool, PathBuf)> {
+        free(&memory, WRITE)?;
         let input = PathBuf::from(format!("/proc/self/fd/{}", memory.as_raw_fd()));
         Ok((Spool { memory, disk: File::create(path)?, written: 0, input: 0 }, input))
     }
@@ -60,15 +65,20 @@ impl Spool {
             self.memory.read_exact_at(&mut buffer, at)?;
             self.disk.write_all_at(&buffer, at)?;
             self.written += bytes;
-            // Starts the writeback, and evicts the writes before it from the page cache.
+            // Starts the writeback, and evicts the writes before it from the page cache. It is only a hint.
             let from = at.saturating_sub(4 * WRITE);
             let length = NonZeroU64::new(self.written - from);
-            rustix::fs::fadvise(&self.disk, from, length, Advice::DontNeed)?;
-            let free = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            rustix::fs::fallocate(&self.memory, free, 0, self.written)?;
+            _ = rustix::fs::fadvise(&self.disk, from, length, Advice::DontNeed);
+            free(&self.memory, self.written)?;
         }
         Ok(())
     }
+}
+
+/// Frees the first `bytes` of a file, and keeps its length.
+fn free(file: &File, bytes: u64) -> io::Result<()> {
+    let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    Ok(rustix::fs::fallocate(file, flags, 0, bytes)?)
 }
 
 #[cfg(test)]
@@ -100,5 +110,13 @@ mod tests {
         }
         spool.finish().unwrap();
         assert!(std::fs::read(path).unwrap() == content);
+    }
+
+    #[test]
+    fn memory_that_cannot_be_freed_is_refused_before_the_first_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let memory = rustix::fs::memfd_create("sealed", MemfdFlags::ALLOW_SEALING).unwrap();
+        rustix::fs::fcntl_add_seals(&memory, rustix::fs::SealFlags::WRITE).unwrap();
+        assert!(Spool::over(memory.into(), &dir.path().join("file")).is_err());
     }
 }
