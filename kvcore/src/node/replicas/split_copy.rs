@@ -141,7 +141,7 @@ impl Job<'_> {
                 copier.load(&mut copied).map(|()| (copied, copier))
             });
             let step = step.await?;
-            let Copied { mut batch, bytes, caught_up, complete, .. } = step.0;
+            let Copied { mut batch, bytes, paced_bytes, caught_up, complete, .. } = step.0;
             copier = step.1;
             // A replica is erased only after it has been stopped.
             if !core.host.replica(self.parent).is_some_and(|now| Arc::ptr_eq(&now, parent)) {
@@ -162,7 +162,8 @@ impl Job<'_> {
             self.note(|it| {
                 (it.copied_bytes, it.ready) = (it.copied_bytes + bytes as u64, caught_up)
             });
-            let paced = Duration::from_secs_f64(bytes as f64 / core.move_rate().max(1) as f64);
+            let paced =
+                Duration::from_secs_f64(paced_bytes as f64 / core.move_rate().max(1) as f64);
             drop(tokio::time::timeout(if caught_up { STEP } else { paced }, parent.sealed()).await);
         }
     }

@@ -6,22 +6,26 @@
 //! Where the engine offers it, large amounts of data go into files that it ingests, which spares flushes and compactions.
 //! Changed keys wait while files are open, because ingesting would overwrite them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::apply::Record;
 use super::tracker::{CHANGED_BYTES, KEY_OVERHEAD, Tracker, Tracking};
 use crate::engine::keys::{self, Subject};
 use crate::engine::{
-    BULK_BYTES, BULK_ITEMS, Batch, Engine, Family, Measure, Operation, Ranges, RunWriter,
+    BULK_BYTES, BULK_ITEMS, Batch, Engine, Family, Item, Measure, Operation, Ranges, RunWriter,
 };
 use crate::partition::apply::Header;
 use crate::partition::records;
 use crate::partition::watch::apply::changes;
+use crate::raft::blocking_in_place;
 use crate::types::{Bug, Error, GroupId, Kind, Layout, PartitionId, Result, planted};
 
 /// Files are not worth their syncs for less data than this.
 const SMALL_BYTES: usize = 1024 * 1024;
+
+/// The bytes that are read at once, for several steps. Every read first loads a block of each level, which may hold a large value.
+const PAGE_BYTES: usize = 1024 * 1024;
 
 /// The open files are ingested when they hold this much together, or when the changed keys weigh this much.
 const FILES_BYTES: usize = 128 * 1024 * 1024;
@@ -33,9 +37,13 @@ pub struct Copier {
     layout: Layout,
     parent: PartitionId,
     tracking: Tracking,
-    /// What has not been copied at all. The last range is next.
+    /// What has not been read. The last range is next.
     rest: Ranges,
-    /// Copied keys that have changed since, and their weight.
+    /// What has been read and not yet copied. Changed keys wait for it, because it may have their old values.
+    page: Option<(Family, VecDeque<Item>)>,
+    /// The bytes that were written to `rest` during the copy, less those that steps have made up for.
+    growth: usize,
+    /// Keys that have changed since they were read, and their weight.
     changed: BTreeSet<(Family, Vec<u8>)>,
     changed_bytes: usize,
     /// The bytes that have been copied for the first time.
@@ -48,10 +56,12 @@ pub struct Copier {
 pub struct Copied {
     /// The writes to the children.
     pub batch: Batch,
-    /// Further writes: the next page of the data, and whether more follows.
-    page: Option<(Batch, bool)>,
+    /// Further writes: the next part of the data, and whether more follows.
+    data: Option<(Batch, bool)>,
     /// The bytes that were copied for the first time.
     pub bytes: usize,
+    /// Those of them that count against the rate limit. The others make up for new writes, which could outpace the copy.
+    pub paced_bytes: usize,
     /// Whether the children lack only what has changed since the step began.
     pub caught_up: bool,
     /// Whether the parent is sealed, and the children have everything.
@@ -75,6 +85,8 @@ impl Copier {
             parent,
             tracking,
             rest,
+            page: None,
+            growth: 0,
             changed,
             changed_bytes: 0,
             bytes: 0,
@@ -82,16 +94,17 @@ impl Copier {
         }
     }
 
-    /// Reads keys that have changed, and then up to `limit` bytes that have not been copied yet. Blocks.
+    /// Copies keys that have changed, and then `limit` bytes more than were added to what is left to copy. Blocks.
     ///
     /// # Errors
     /// `Unavailable` if the copy must start over; `Corruption`, `Internal`.
     pub fn step(&mut self, limit: usize) -> Result<Copied> {
         let (changed, sealed) = self.tracking.take()?;
-        for (family, key) in changed {
-            let ahead = self.rest.iter().any(|(of, range)| *of == family && range.contains(&key));
+        for (family, key, length) in changed {
             let weight = KEY_OVERHEAD + key.len();
-            if !ahead && self.changed.insert((family, key)) {
+            if self.rest.iter().any(|(of, range)| *of == family && range.contains(&key)) {
+                self.growth = self.growth.saturating_add(key.len() + length);
+            } else if self.changed.insert((family, key)) {
                 self.changed_bytes += weight;
             }
         }
@@ -101,6 +114,7 @@ impl Copier {
         }
         let (mut batch, mut bytes, mut data) = (Batch::new(), 0, None);
         while self.files.is_none()
+            && self.page.is_none()
             && batch.bytes() < BULK_BYTES
             && let Some((family, key)) = self.changed.pop_first()
         {
@@ -108,38 +122,51 @@ impl Copier {
             let value = self.engine.get(family, &key)?;
             self.copy(family, &key, value.as_deref(), &mut batch)?;
         }
-        if (self.changed.is_empty() || self.files.is_some())
-            && let Some((family, mut range)) = self.rest.pop()
-        {
-            let measure = Measure::of(BULK_ITEMS, limit.min(BULK_BYTES));
-            let page = self.engine.view()?.page(family, range.clone(), false, measure)?;
-            let writes = match family {
-                Family::Data => &mut data.insert((Batch::new(), page.more)).0,
-                Family::Meta => &mut batch,
-            };
-            for item in &page.items {
-                bytes += item.key.len() + item.value.len();
-                self.copy(family, &item.key, Some(&item.value), writes)?;
+        if self.page.is_none() && (self.changed.is_empty() || self.files.is_some()) {
+            self.read_page()?;
+        }
+        if let Some((family, mut items)) = self.page.take() {
+            let (limit, mut pairs) = (limit.saturating_add(self.growth), Batch::new());
+            let writes = if family == Family::Data { &mut pairs } else { &mut batch };
+            while let Some(Item { key, value, .. }) = items.front()
+                && (bytes == 0 || bytes + key.len() + value.len() <= limit)
+            {
+                bytes += key.len() + value.len();
+                self.copy(family, key, Some(value), writes)?;
+                items.pop_front();
             }
-            if let Some(last) = page.items.last().filter(|_| page.more) {
-                range.start = [last.key.as_ref(), &[0]].concat();
-                self.rest.push((family, range));
-            }
+            let more = !items.is_empty() || self.rest.iter().any(|(of, _)| *of == family);
+            data = (family == Family::Data).then_some((pairs, more));
+            self.page = (!items.is_empty()).then_some((family, items));
         }
         self.bytes += bytes;
-        let caught_up = self.rest.is_empty() && self.changed.is_empty();
+        let paced_bytes = bytes.saturating_sub(self.growth);
+        self.growth = self.growth.saturating_sub(bytes);
+        let caught_up = self.rest.is_empty() && self.page.is_none() && self.changed.is_empty();
         if caught_up && sealed {
             self.copy_counters(&mut batch)?;
         }
-        Ok(Copied { batch, page: data, bytes, caught_up, complete: caught_up && sealed })
+        Ok(Copied { batch, data, bytes, paced_bytes, caught_up, complete: caught_up && sealed })
     }
 
-    /// Writes a step's page of data to the files, or else adds it to the step's batch. Blocks.
+    fn read_page(&mut self) -> Result<()> {
+        let Some((family, mut range)) = self.rest.pop() else { return Ok(()) };
+        let measure = Measure::of(BULK_ITEMS, PAGE_BYTES);
+        let page = self.engine.view()?.page(family, range.clone(), false, measure)?;
+        if let Some(last) = page.items.last().filter(|_| page.more) {
+            range.start = [last.key.as_ref(), &[0]].concat();
+            self.rest.push((family, range));
+        }
+        self.page = Some((family, page.items.into()));
+        Ok(())
+    }
+
+    /// Writes a step's data to the files, or else adds it to the step's batch. Blocks.
     ///
     /// # Errors
     /// `StorageFull`, `Overloaded`, `Internal`; the copy must then start over.
     pub fn load(&mut self, copied: &mut Copied) -> Result<()> {
-        let Some((page, more)) = copied.page.take() else { return Ok(()) };
+        let Some((data, more)) = copied.data.take() else { return Ok(()) };
         if self.files.is_none()
             && more
             && self.bytes >= SMALL_BYTES
@@ -148,19 +175,21 @@ impl Copier {
             self.files = self.engine.run_writer()?.map(|upper| ([lower, upper], 0));
         }
         let Some(([lower, upper], bytes)) = &mut self.files else {
-            page.operations().for_each(|operation| copied.batch.add(operation));
+            data.operations().for_each(|operation| copied.batch.add(operation));
             return Ok(());
         };
         let [_, second] = self.layout.children(self.parent);
         let boundary = keys::data(GroupId::Partition(second), &[]);
-        for operation in page.operations() {
+        for operation in data.operations() {
             if let Operation::Put { key, value, .. } = operation {
                 if key < boundary.as_slice() { &mut *lower } else { &mut *upper }
                     .put(key, value)?;
             }
         }
-        *bytes += page.bytes();
-        if !more || *bytes >= FILES_BYTES || self.changed_bytes >= DEFERRED_BYTES {
+        *bytes += data.bytes();
+        let full = *bytes >= FILES_BYTES || self.changed_bytes >= DEFERRED_BYTES;
+        // Within a page, the next step would open new files before it could copy the changed keys.
+        if !more || (full && self.page.is_none()) {
             for mut file in self.files.take().into_iter().flat_map(|(files, _)| files) {
                 file.finish()?.map_or(Ok(()), |run| self.engine.ingest(&run))?;
             }
@@ -224,6 +253,15 @@ impl Copier {
             batch.put(Family::Meta, keys::split(child), records::encode(&record)?);
         }
         Ok(())
+    }
+}
+
+impl Drop for Copier {
+    /// Deletes the open files, which blocks.
+    fn drop(&mut self) {
+        if let Some(files) = self.files.take() {
+            blocking_in_place(|| drop(files));
+        }
     }
 }
 

@@ -125,7 +125,11 @@ fn key(number: u64) -> Bytes {
 }
 
 fn put(key: Bytes) -> Mutation {
-    Mutation::Put { key, value: Bytes::new(), if_revision: None }
+    put_bytes(key, 0)
+}
+
+fn put_bytes(key: Bytes, length: usize) -> Mutation {
+    Mutation::Put { key, value: vec![7; length].into(), if_revision: None }
 }
 
 fn revision(outcome: Outcome) -> u64 {
@@ -160,11 +164,12 @@ fn compare_with_a_copy_after_the_seal(mut early: Bench, through_files: bool) {
     early.step(&mut copier, 100_000);
     assert!(copier.files.is_none() && (1..=100_000).contains(&copier.bytes));
     early.step(&mut copier, usize::MAX);
+    early.step(&mut copier, usize::MAX);
     assert_eq!(copier.files.is_some(), through_files);
     for seed in 600..1200 {
         early.change(seed);
         late.change(seed);
-        assert!(seed % 50 != 0 || !early.step(&mut copier, usize::MAX));
+        assert!(seed % 10 != 0 || !early.step(&mut copier, 50_000));
     }
     let ([early, _], [late, _]) = (early.split(copier), late.split_now());
     assert_eq!(CHILDREN.map(|id| early.stored(id)), CHILDREN.map(|id| late.stored(id)));
@@ -191,6 +196,46 @@ fn compare_with_a_copy_after_the_seal(mut early: Bench, through_files: bool) {
     assert!(journaled[1] > 0 && journaled[2] > 0 && journaled[0] == journaled[1] + journaled[2]);
     let view = early.engine.view().unwrap();
     assert!(CHILDREN.iter().all(|id| audit(view.as_ref(), *id).unwrap().keys > 30));
+}
+
+#[test]
+fn steps_share_a_read_and_keys_that_change_after_it_get_their_new_values() {
+    let mut bench = Bench::new();
+    (0..100).for_each(|number| _ = bench.run(put_bytes(key(number), 5000)));
+    let mut copier = bench.copier();
+    bench.step(&mut copier, 10_000);
+    let rest = copier.rest.clone();
+    for number in (0..100).rev() {
+        bench.run(match number % 2 {
+            0 => put_bytes(key(number), 10),
+            _ => Mutation::Delete { key: key(number), if_revision: None },
+        });
+        bench.step(&mut copier, 1);
+        assert!(number < 10 || copier.rest == rest, "the partition was read again");
+    }
+    let [bench, _] = bench.split(copier);
+    let data = |id| bench.stored(id).into_iter().filter(|((family, _), _)| *family == Family::Data);
+    let copied = BTreeMap::from_iter(CHILDREN.into_iter().flat_map(data));
+    assert_eq!(copied.len(), 50);
+    assert_eq!(copied, BTreeMap::from_iter(data(PartitionId(0))));
+}
+
+#[test]
+fn ascending_inserts_cannot_outpace_the_copy() {
+    let (mut bench, mut keys) = (Bench::new(), (0..).map(|n| Bytes::from(format!("log {n:06}"))));
+    bench.run(put(Bytes::from("later")));
+    bench.run(put(Bytes::from("user")));
+    keys.by_ref().take(200).for_each(|key| _ = bench.run(put_bytes(key, 10_000)));
+    let mut copier = bench.copier();
+    let caught_up = (0..400).any(|_| {
+        keys.by_ref().take(5).for_each(|key| _ = bench.run(put_bytes(key, 10_000)));
+        let mut copied = copier.step(32 * 1024).unwrap();
+        copier.load(&mut copied).unwrap();
+        bench.engine.write(&copied.batch).unwrap();
+        assert!(copied.paced_bytes <= 32 * 1024);
+        copied.caught_up
+    });
+    assert!(caught_up);
 }
 
 #[test]

@@ -17,7 +17,8 @@ pub(super) const CHANGED_BYTES: usize = 16 * 1024 * 1024;
 /// What a noted key takes besides its bytes.
 pub(super) const KEY_OVERHEAD: usize = 64;
 
-type Keys = Vec<(Family, Vec<u8>)>;
+/// Changed keys, each with the length of its new value.
+type Keys = Vec<(Family, Vec<u8>, usize)>;
 
 /// The tracker of one replica. Clones share it.
 #[derive(Clone, Default)]
@@ -80,13 +81,16 @@ impl Tracker {
         let mut state = self.0.state.lock();
         if let Some((keys, bytes)) = &mut state.changed {
             for operation in batch.operations() {
-                match operation {
-                    Operation::Put { family, key, .. } | Operation::Delete { family, key } => {
-                        keys.push((family, key.to_vec()));
-                        *bytes = bytes.saturating_add(KEY_OVERHEAD + key.len());
+                let (family, key, length) = match operation {
+                    Operation::Put { family, key, value } => (family, key, value.len()),
+                    Operation::Delete { family, key } => (family, key, 0),
+                    Operation::DeleteRange { .. } => {
+                        *bytes = usize::MAX;
+                        break;
                     }
-                    Operation::DeleteRange { .. } => *bytes = usize::MAX,
-                }
+                };
+                keys.push((family, key.to_vec(), length));
+                *bytes = bytes.saturating_add(KEY_OVERHEAD + key.len());
             }
         }
         state.changed.take_if(|(_, bytes)| *bytes > CHANGED_BYTES);
