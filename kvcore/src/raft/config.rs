@@ -27,6 +27,8 @@ pub(super) fn config(tag: Tag, timers: &Timers) -> Result<Arc<Config>> {
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: u64::MAX,
         api_channel_size: Some(4096),
+        // Its six ring buffers are allocated even though statistics are disabled.
+        log_stage_capacity: Some(1),
         enable_pre_vote: Some(true),
         // A leader that restarts would otherwise go on leading on state that went back to what the
         // engine had flushed, and serve reads from it.
