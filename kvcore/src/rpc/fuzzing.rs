@@ -7,6 +7,7 @@ use futures::channel::mpsc;
 use futures::{FutureExt, StreamExt, stream};
 use prost::Message;
 
+use super::grpc::framing::Decoder;
 use super::handler::{Caller, Handler};
 use super::link::activity::Activity;
 use super::link::handshake::{Identity, receive};
@@ -25,6 +26,19 @@ const ROOM: usize = 1 << 20;
 pub fn decode(bytes: Bytes) -> Result<Packet> {
     Packet::decode(bytes)
         .map_err(|error| Error::new(Kind::Unavailable, "cannot decode the packet").because(error))
+}
+
+/// The packets in a link's stream that arrives in chunks of `size` bytes, and the error that ends it, if any.
+pub fn decode_stream(stream: &[u8], size: usize) -> (Vec<Packet>, Option<Error>) {
+    let (mut decoder, mut packets) = (Decoder::default(), Vec::new());
+    let decoded = stream.chunks(size.max(1)).try_for_each(|chunk| {
+        let mut chunk = Bytes::copy_from_slice(chunk);
+        while let Some(packet) = decoder.decode(&mut chunk)? {
+            packets.push(packet);
+        }
+        Ok(())
+    });
+    (packets, decoded.err())
 }
 
 /// A packet as it is sent.

@@ -19,6 +19,7 @@ const NOW: u64 = 1_800_000_000_000;
 /// Packets that are read and written anew read the same, and so do the types of the core that are made of them. Whatever
 /// a link has carried, it goes on answering, or it has ended.
 pub fn wire(input: &[u8]) {
+    stream(input);
     let packet = match fuzzing::decode(Bytes::copy_from_slice(input)) {
         Ok(packet) => packet,
         Err(error) => return assert_eq!(error.kind(), Kind::Unavailable),
@@ -49,6 +50,21 @@ pub fn wire(input: &[u8]) {
     let answer = fuzzing::carry(Arc::new(Reader), vec![packet], last).unwrap();
     let expected = frame::Body::Reply(Reply { body: Some(Pong::default().into()) });
     assert_eq!(answer, (!ends).then_some(expected));
+}
+
+/// A stream of a well-framed message and arbitrary bytes decodes the same in chunks of any size.
+fn stream(input: &[u8]) {
+    let length = u32::try_from(input.len()).unwrap().to_be_bytes();
+    let message = fuzzing::decode(Bytes::copy_from_slice(input)).ok();
+    let framed = [&[0], &length[..], input, input].concat();
+    assert_eq!(fuzzing::decode_stream(&framed, usize::MAX).0.first(), message.as_ref());
+    for stream in [input, &framed] {
+        let [whole, chunked] = [usize::MAX, 1 + input.len() % 11].map(|size| {
+            let (packets, error) = fuzzing::decode_stream(stream, size);
+            (packets, error.map(|error| error.to_string()))
+        });
+        assert_eq!(whole, chunked);
+    }
 }
 
 fn greet(packet: &Packet) {

@@ -19,7 +19,7 @@ use tonic::codegen::{Body as _, Service, http};
 use tonic::service::{AxumBody, Routes};
 use tonic::{Code, Status};
 
-use super::sending::{Encoded, Sending};
+use super::sending::Sending;
 use super::status::status;
 use super::{PREFIX, QUESTION, gzip};
 use crate::rpc::gateway::Call;
@@ -80,8 +80,7 @@ impl Service<http::Request<Body>> for Gate {
                     )))
                 });
             }
-            let answer = self.routes.call(request);
-            return Box::pin(async move { answer.await.map(of_link) });
+            return Box::pin(self.routes.call(request));
         };
         let room = match budget.take(CALL) {
             Ok(room) => Arc::new(room),
@@ -117,14 +116,6 @@ fn is_ours(path: &str) -> bool {
     ["/distkv.v1.Kv/", "/distkv.v1.Coordination/", "/distkv.v1.Cluster/"]
         .iter()
         .any(|service| path.starts_with(service))
-}
-
-/// Gives the bytes of a link the room that its packets have; of any other answer, nothing.
-fn of_link(mut response: http::Response<Body>) -> http::Response<Body> {
-    match response.extensions_mut().remove::<Encoded>() {
-        Some(encoded) => response.map(|body| Sending::body(body, encoded)),
-        None => response,
-    }
 }
 
 /// Until when a call is worked on, until when it is answered at the latest, and whether the caller has said so.

@@ -1,23 +1,20 @@
 //! Opens outgoing connections and starts a link's gRPC stream on them.
 
-use std::task::{Context, Poll};
-
-use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt};
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
-use tonic::metadata::AsciiMetadataValue;
+use tonic::metadata::GRPC_CONTENT_TYPE;
 
 use super::dns::Names;
+use super::framing::{self, LINK_PATH, lost};
 use super::keepalive::{PING, PING_ANSWER, Pings};
-use super::sending::{Encoded, Sending, packets};
-use super::{HTTP_FRAME, Incoming, Outgoing, PACKET};
+use super::{HTTP_FRAME, Incoming, Outgoing};
 use crate::rpc::link::activity::Activity;
-use crate::rpc::message::peer_client::PeerClient;
 use crate::rpc::security::Security;
 use crate::types::access::Principal;
 use crate::types::config::check_address;
@@ -37,7 +34,7 @@ pub(in crate::rpc) async fn dial(
 ) -> Result<(Outgoing, Incoming, Principal)> {
     check_address(address)?;
     let origin: http::Uri =
-        format!("http://{address}").parse().map_err(|error| unavailable(&error))?;
+        format!("http://{address}{LINK_PATH}").parse().map_err(|error| unavailable(&error))?;
     let mut connector = HttpConnector::new_with_resolver(names);
     connector.set_nodelay(true);
     let ends = Mutex::new(None);
@@ -52,7 +49,7 @@ pub(in crate::rpc) async fn dial(
     };
     let (stream, remote) = security.connect(address, connect).await?;
     let (principal, encrypted) = (remote.principal(None)?, remote.is_encrypted());
-    let (requests, connection) = Builder::new(TokioExecutor::new())
+    let (mut requests, connection) = Builder::new(TokioExecutor::new())
         .timer(Pings(activity))
         .keep_alive_interval(PING)
         .keep_alive_timeout(PING_ANSWER)
@@ -65,21 +62,20 @@ pub(in crate::rpc) async fn dial(
         .map_err(|error| unavailable(&error))?;
     // It ends with the stream; whoever has that hears how.
     tokio::spawn(connection.map(drop));
-    let (outgoing, packets) = packets();
-    let carrier = Carrier { requests, encoded: packets.encoded() };
-    let mut client = PeerClient::with_origin(carrier, origin)
-        .max_decoding_message_size(PACKET)
-        .max_encoding_message_size(PACKET);
-    let mut request = tonic::Request::new(packets);
+    let (outgoing, body) = framing::request_body();
+    let mut request = http::Request::post(origin)
+        .header(http::header::TE, "trailers")
+        .header(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
     if let Some(token) = security.token.as_ref().filter(|_| encrypted) {
-        let mut header = AsciiMetadataValue::try_from(format!("Bearer {token}"))
+        let mut header = http::HeaderValue::try_from(format!("Bearer {token}"))
             .map_err(|error| unavailable(&error))?;
         header.set_sensitive(true);
-        request.metadata_mut().insert("authorization", header);
+        request = request.header(http::header::AUTHORIZATION, header);
     }
-    let response = client.link(request).await.map_err(|status| super::server::lost(&status))?;
+    let request = request.body(body).map_err(|error| unavailable(&error))?;
+    let body = call(&mut requests, request).await?;
     security.check_server(ends.into_inner().filter(|_| !encrypted)).await?;
-    let incoming = response.into_inner().map_err(|status| super::server::lost(&status));
+    let incoming = framing::packets(body);
     Ok((
         outgoing,
         incoming.take_until(async move { remote.invalidated().await }).boxed(),
@@ -87,25 +83,16 @@ pub(in crate::rpc) async fn dial(
     ))
 }
 
-/// A connection for one link, whose bytes hold what its packets held.
-struct Carrier {
-    requests: SendRequest<Body>,
-    encoded: Encoded,
-}
-
-impl Service<http::Request<Body>> for Carrier {
-    type Response = http::Response<hyper::body::Incoming>;
-    type Error = hyper::Error;
-    type Future = BoxFuture<'static, hyper::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<hyper::Result<()>> {
-        self.requests.poll_ready(context)
+/// Sends the headers of a link's request, and returns the body of the response.
+async fn call(requests: &mut SendRequest<Body>, request: http::Request<Body>) -> Result<Body> {
+    let failed = |error: hyper::Error| lost(Status::from_error(error.into()).message());
+    requests.ready().await.map_err(failed)?;
+    let response = requests.send_request(request).await.map_err(failed)?;
+    framing::check_status(response.headers())?;
+    if response.status() != http::StatusCode::OK {
+        return Err(lost(format!("the server answered with HTTP status {}", response.status())));
     }
-
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let request = request.map(|body| Sending::body(body, self.encoded.clone()));
-        self.requests.send_request(request).boxed()
-    }
+    Ok(Body::new(response.into_body()))
 }
 
 /// What the transport says first is only that it failed: what happened stands beneath.

@@ -26,6 +26,7 @@ use tonic::codegen::{Service as _, http};
 use super::admission::Gate;
 use super::connection::Connection;
 use super::connection_limit::Admission;
+use super::framing::LINK_PATH;
 use super::keepalive::Pings;
 use super::status::status;
 use crate::rpc::handler::{Handler, Origin};
@@ -192,7 +193,7 @@ impl Acceptor {
             Some(handler) => handler.authenticate(principal, Some(ip)),
             None => principal.map(|principal| Origin { principal, ip: Some(ip) }),
         };
-        if request.uri().path() == "/distkv.v1.Peer/Link" {
+        if request.uri().path() == LINK_PATH {
             request.extensions_mut().insert(LinkOrigin::new(origin));
         } else if !health || origin.is_ok() {
             request.extensions_mut().insert(origin?);

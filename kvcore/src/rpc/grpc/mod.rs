@@ -10,6 +10,7 @@
 //!   connections.
 //! - `services` implements the public RPCs, `admission` their admission control, and `status` their
 //!   errors.
+//! - `framing` encodes and decodes the packets of links.
 //! - `gzip` decompresses requests.
 //! - `keepalive` detects silent peers.
 //! - `sending` keeps memory reserved until a message is sent.
@@ -26,6 +27,7 @@ pub(super) mod client;
 mod connection;
 mod connection_limit;
 mod dns;
+pub(super) mod framing;
 mod gzip;
 mod keepalive;
 mod listener;

@@ -2,24 +2,29 @@
 //! reflection.
 
 use std::convert::Infallible;
+use std::future::{Ready, ready};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use futures::{StreamExt, TryStreamExt, stream};
 use hyper::server::conn::http2::Builder;
 use hyper_util::rt::TokioExecutor;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
+use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::admission::Gate;
 use super::connection::{Door, Doorbell};
+use super::framing::{self, LINK_PATH};
 use super::keepalive::{PING, PING_ANSWER};
 use super::listener::{Acceptor, LinkOrigin, Transport};
-use super::sending::{Packets, packets};
 use super::services::Plain;
 use super::{HTTP_FRAME, Incoming, Outgoing, PACKET, QUESTION};
 use crate::rpc::gateway::Front;
@@ -27,9 +32,8 @@ use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::message::cluster_server::ClusterServer;
 use crate::rpc::message::coordination_server::CoordinationServer;
 use crate::rpc::message::kv_server::KvServer;
-use crate::rpc::message::peer_server::{Peer, PeerServer};
-use crate::rpc::message::{DESCRIPTORS, Packet};
-use crate::types::{Error, Kind, Result, limits};
+use crate::rpc::message::{DESCRIPTORS, peer_server};
+use crate::types::{Error, Result, limits};
 
 /// Plain calls that one connection may have under way. A link or a watch is one, for all its life.
 const STREAMS: u32 = 4096;
@@ -51,10 +55,7 @@ pub(in crate::rpc) async fn serve(
     front: Option<Arc<dyn Front>>,
     stop: watch::Receiver<bool>,
 ) {
-    let service = PeerServer::new(Service { accept })
-        .max_decoding_message_size(PACKET)
-        .max_encoding_message_size(PACKET);
-    let mut routes = Routes::new(service);
+    let mut routes = Routes::new(Links { accept });
     let (mut reporting, mut budget) = (None, None);
     if let Some(front) = front {
         budget = Some(front.budget());
@@ -148,18 +149,35 @@ fn visit_health(request: Request<()>) -> Result<Request<()>, Status> {
     Ok(request)
 }
 
-struct Service {
+/// The `Peer` service.
+#[derive(Clone)]
+struct Links {
     accept: Accept,
 }
 
-#[tonic::async_trait]
-impl Peer for Service {
-    type LinkStream = stream::Map<Packets, fn(Packet) -> Result<Packet, Status>>;
+impl NamedService for Links {
+    const NAME: &'static str = peer_server::SERVICE_NAME;
+}
 
-    async fn link(
-        &self,
-        request: Request<Streaming<Packet>>,
-    ) -> Result<Response<Self::LinkStream>, Status> {
+impl Service<http::Request<Body>> for Links {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = Ready<Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        ready(Ok(self.link(request).unwrap_or_else(Status::into_http)))
+    }
+}
+
+impl Links {
+    fn link(&self, request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
+        if request.uri().path() != LINK_PATH {
+            return Err(Status::unimplemented(""));
+        }
         let bell = request.extensions().get::<Doorbell>();
         let door = bell.and_then(Doorbell::enter);
         let door = door.ok_or_else(|| {
@@ -171,18 +189,11 @@ impl Peer for Service {
             request.extensions().get::<LinkOrigin>().map_or(Ok(Origin::default()), |origin| {
                 Result::as_ref(origin).cloned().map_err(Error::again)
             });
-        let incoming = request.into_inner().map_err(|status| lost(&status)).boxed();
-        let (outgoing, packets) = packets();
-        let encoded = packets.encoded();
-        (self.accept)(outgoing, incoming, door, origin)
+        let (outgoing, body) = framing::response_body();
+        (self.accept)(outgoing, framing::packets(request.into_body()), door, origin)
             .map_err(|error| Status::unavailable(error.to_string()))?;
-        let mut response = Response::new(packets.map(Ok as fn(Packet) -> Result<Packet, Status>));
-        response.extensions_mut().insert(encoded);
+        let mut response = http::Response::new(body);
+        response.headers_mut().insert(http::header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
         Ok(response)
     }
-}
-
-/// What a broken stream means: nothing arrives any more.
-pub(super) fn lost(status: &Status) -> Error {
-    Error::new(Kind::Unavailable, format!("the link was lost: {}", status.message()))
 }
