@@ -31,7 +31,10 @@ pub(super) fn lost(cause: impl std::fmt::Display) -> Error {
 
 /// Fails if the headers or trailers have a gRPC status other than OK.
 pub(super) fn check_status(headers: &HeaderMap) -> Result<()> {
-    let failed = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok);
+    // Tonic panics if the details are not valid base64.
+    let mut headers = headers.clone();
+    headers.remove(Status::GRPC_STATUS_DETAILS);
+    let failed = Status::from_header_map(&headers).filter(|status| status.code() != Code::Ok);
     failed.map_or(Ok(()), |status| Err(lost(status.message())))
 }
 

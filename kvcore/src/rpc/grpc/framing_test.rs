@@ -76,3 +76,13 @@ async fn trailers_end_a_response_with_their_status() {
     let error = packets(body).next().await.unwrap().unwrap_err();
     assert!(error.to_string().contains("the node is closing"), "{error}");
 }
+
+#[tokio::test]
+async fn malformed_status_details_are_ignored() {
+    let mut trailers = HeaderMap::new();
+    Status::unavailable("the node is closing").add_header(&mut trailers).unwrap();
+    trailers.insert(Status::GRPC_STATUS_DETAILS, HeaderValue::from_static("not base64!"));
+    let body = body(Some(trailers)).1;
+    let error = packets(body).next().await.unwrap().unwrap_err();
+    assert!(error.to_string().contains("the node is closing"), "{error}");
+}
