@@ -18,6 +18,8 @@ use crate::types::{Change, Command, Mutation, Outcome, ReplicaId, SessionId, Tok
 use crate::wal::Position;
 
 const CHILDREN: [PartitionId; 2] = [PartitionId(1), PartitionId(2)];
+/// How long a write waits for a disk engine that is behind.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One partition of a cluster with one root.
 struct Bench {
@@ -52,7 +54,7 @@ impl Bench {
         let entry = Entry { stamp, level: level::SCALING, time_ms: 0, commands: vec![command] };
         let (at, mut batch) = (Position { term: 1, index: self.index }, Batch::new());
         let reply = self.partition.apply(at, &entry.encode().unwrap(), &mut batch).unwrap();
-        self.engine.write(&batch).unwrap();
+        self.engine.write_waiting(&batch, WRITE_TIMEOUT).unwrap();
         self.partition.wrote(&batch);
         self.partition.written();
         let Reply::Outcomes(mut outcomes) = reply else { panic!("{reply:?}") };
@@ -74,7 +76,7 @@ impl Bench {
     fn step(&self, copier: &mut Copier, limit: usize) -> bool {
         let mut copied = copier.step(limit).unwrap();
         copier.load(&mut copied).unwrap();
-        self.engine.write(&copied.batch).unwrap();
+        self.engine.write_waiting(&copied.batch, WRITE_TIMEOUT).unwrap();
         copied.complete
     }
 
@@ -231,7 +233,7 @@ fn ascending_inserts_cannot_outpace_the_copy() {
         keys.by_ref().take(5).for_each(|key| _ = bench.run(put_bytes(key, 10_000)));
         let mut copied = copier.step(32 * 1024).unwrap();
         copier.load(&mut copied).unwrap();
-        bench.engine.write(&copied.batch).unwrap();
+        bench.engine.write_waiting(&copied.batch, WRITE_TIMEOUT).unwrap();
         assert!(copied.paced_bytes <= 32 * 1024);
         copied.caught_up
     });
