@@ -28,8 +28,9 @@
 //! - [`single_file`]: replaces `rocks` without the `rocksdb` feature; for small states.
 //! - `buffered`: a write buffer over another engine, built from `memtable`, `overlay` and `read_cache`.
 //!
-//! `scratch` keeps changes to a read-only view in memory.
+//! `scratch` keeps changes to a read-only view in memory. `background` lets long reads and writes yield the CPU to requests.
 
+mod background;
 pub mod batch;
 pub mod buffered;
 pub mod keys;
@@ -55,6 +56,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+pub(crate) use background::Background;
 pub use batch::{Batch, Operation};
 pub use buffered::BufferedEngine;
 pub use memory::MemoryEngine;

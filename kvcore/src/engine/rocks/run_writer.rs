@@ -9,7 +9,7 @@ use super::import::Place;
 #[cfg(target_os = "linux")]
 use super::spool::Spool;
 use super::{RocksEngine, error, options};
-use crate::engine::{Content, Family, Run, RunWriter};
+use crate::engine::{Content, Family, Run, RunWriter, background};
 use crate::types::Result;
 
 static OPTIONS: LazyLock<Options> = LazyLock::new(options::of_runs);
@@ -49,6 +49,7 @@ impl FileWriter {
 impl RunWriter for FileWriter {
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         self.empty = false;
+        background::progress(key.len() + value.len());
         #[cfg(target_os = "linux")]
         if let Some(spool) = &mut self.spool {
             spool.advance(key.len() + value.len())?;

@@ -12,7 +12,7 @@ use self_cell::self_cell;
 use super::options::{MIB, TOMBSTONES};
 use super::{Database, error, handle};
 use crate::engine::page::Filling;
-use crate::engine::{BULK_BYTES, BULK_ITEMS, Family, Measure, Page, View};
+use crate::engine::{BULK_BYTES, BULK_ITEMS, Family, Measure, Page, View, background};
 use crate::types::Result;
 
 type Snapshot<'a> = SnapshotWithThreadMode<'a, Database>;
@@ -143,6 +143,7 @@ impl RocksView {
         while let Some((key, value)) = pairs.item() {
             let Some(kept) = page.room(key.len(), value.len()) else { break };
             page.copy(key, value.get(..kept).unwrap_or(value), value.len());
+            background::progress(key.len() + value.len());
             if reverse {
                 pairs.prev();
             } else {

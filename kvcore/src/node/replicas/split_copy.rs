@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::{Batch, erasure, keys};
+use crate::engine::{Background, Batch, erasure, keys};
 use crate::metadata::State;
 use crate::node::context::Core;
 use crate::node::storage::space::Level;
@@ -122,14 +122,15 @@ impl Job<'_> {
 
     /// Copies until the parent is sealed and the children are complete.
     async fn copy(&self, parent: &Arc<Replica>, holds: &[Hold; 2]) -> Result<()> {
-        let (core, mut flushed) = (self.core, false);
+        let (core, mut flushed, mut background) = (self.core, false, Background::default());
         let mut copier = parent.copier(self.state.table.layout.clone());
         self.note(|it| it.copied_bytes = 0);
         loop {
             if core.space.level() > Level::Plenty && !parent.is_sealed() {
                 return Err(Error::new(Kind::StorageFull, "the disk is full; free disk space"));
             }
-            let limit = match parent.is_sealed() {
+            let sealed = parent.is_sealed();
+            let limit = match sealed {
                 true => usize::MAX,
                 false => STEP_BYTES.max((core.move_rate() / STEPS_PER_SECOND) as usize),
             };
@@ -137,12 +138,17 @@ impl Job<'_> {
             let step = blocking(move || {
                 // A cancelled split must not erase the children while a file is still being ingested.
                 let _holds = holds;
-                let mut copied = group.look(|| copier.step(limit))?;
-                copier.load(&mut copied).map(|()| (copied, copier))
+                let mut step = || {
+                    let mut copied = group.look(|| copier.step(limit))?;
+                    copier.load(&mut copied).map(|()| copied)
+                };
+                // After the seal, writes wait for the copy.
+                let copied = if sealed { step() } else { background.run(step) };
+                copied.map(|copied| (copied, copier, background))
             });
             let step = step.await?;
             let Copied { mut batch, bytes, paced_bytes, caught_up, complete, .. } = step.0;
-            copier = step.1;
+            (copier, background) = (step.1, step.2);
             // A replica is erased only after it has been stopped.
             if !core.host.replica(self.parent).is_some_and(|now| Arc::ptr_eq(&now, parent)) {
                 return Err(Error::new(Kind::Unavailable, "the replica was stopped"));
