@@ -105,6 +105,21 @@ mod tests {
     }
 
     #[test]
+    fn idle_time_does_not_allow_more_yields_later() {
+        let (clock, mut work, mut yields) = (Cell::new(Instant::now()), Background::default(), 0);
+        work.advance(INTERVAL_BYTES, || clock.get(), || ());
+        clock.set(clock.get() + Duration::from_secs(60));
+        for _ in 0..100 {
+            let pause = || {
+                clock.set(clock.get() + BURST);
+                yields += 1;
+            };
+            work.advance(INTERVAL_BYTES, || clock.get(), pause);
+        }
+        assert_eq!(yields, 1);
+    }
+
+    #[test]
     fn the_state_moves_with_the_work_and_does_not_stay_on_a_thread() {
         let mut work = Background::default();
         work.run(|| progress(100));
