@@ -27,8 +27,7 @@ RELEASE := $(ENV) [ ! -e $(COUNTS) ] || export RUSTFLAGS="$${RUSTFLAGS:-} -Cprof
 sources = $(shell find $(1) -type f -not -name '*_test.rs' -not -path '*/tests/*' \
 	-not -path '*/.*' -not -path '*/__pycache__/*' -not -name '*.so' 2>/dev/null)
 CORE := Cargo.toml Cargo.lock $(wildcard $(COUNTS)) $(call sources,kvcore proto)
-PRODUCTS := $(CORE) $(call sources,bindings/c examples/standalone)
-WHEEL := $(CORE) $(call sources,python examples/standalone)
+PROGRAM := $(CORE) $(call sources,examples/standalone)
 
 # $(call cached,NAME,OUTPUTS): runs the target compile-NAME, unless the user's cache has its outputs for these prerequisites.
 cached = @scripts/cached.sh $(1) '$^' '$(2)' $(SUBMAKE) compile-$(1)
@@ -41,7 +40,7 @@ CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-ve
 
 .PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
 	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
-	compile-native compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
+	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -51,24 +50,27 @@ setup: ## install missing Debian packages; SKIP_SETUP=1 skips this
 
 ## --- building -----------------------------------------------------------------------------------
 
-build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) .venv/.wheel ## build the binary, C library and Python wheel into dist/ and .venv
-	@printf 'built: %s\n' $(BINARY) dist/lib/libdistkv.so dist/include/distkv.h dist/python/*.whl
+build: setup $(BINARY) $(LIBRARY) $(HEADERS) $(PKGCONFIG) $(CMAKE) .venv/.tools .venv/.wheel ## build the binary, C library and Python wheel into dist/ and .venv
+	@du --dereference --apparent-size -h $(BINARY) dist/lib/libdistkv.so dist/python/*.whl | awk '{ print "built: " $$2 " (" $$1 ")" }'
 
-# One call for both packages, so that what they share is compiled once. A copy that would change
-# nothing is not made; the file is touched so that make sees it as new.
-$(BINARY) $(LIBRARY) &: $(PRODUCTS) | setup
-	$(call cached,native,$(BINARY) $(LIBRARY))
+$(BINARY): $(PROGRAM) | setup
+	$(call cached,program,$@)
+
+compile-program:
+	$(RELEASE) cargo build --release --locked -p distkv-standalone
+	@$(ENV) install -D -m 755 "$$CARGO_TARGET_DIR/release/distkv" $(BINARY)
+
+$(LIBRARY) &: $(CORE) $(call sources,bindings/c) | setup
+	$(call cached,library,$(LIBRARY))
 	@ln -sfn $(SHARED) dist/lib/$(SONAME)
 	@ln -sfn $(SONAME) dist/lib/libdistkv.so
-	@touch $(BINARY) $(LIBRARY)
 
-compile-native:
-	$(RELEASE) cargo build --release --locked -p distkv-standalone -p distkv-c
-	@mkdir -p dist/bin dist/lib
+# Cargo leaves the standard library's debug information and bitcode in a static library.
+compile-library:
+	$(RELEASE) cargo build --release --locked -p distkv-c
 	@$(ENV) out=$$CARGO_TARGET_DIR/release; \
-	install -C -m 755 $$out/distkv $(BINARY); \
-	install -C -m 755 $$out/libdistkv.so dist/lib/$(SHARED); \
-	install -C -m 644 $$out/libdistkv.a dist/lib/libdistkv.a
+	install -D -m 755 "$$out/libdistkv.so" dist/lib/$(SHARED); \
+	objcopy --strip-debug --remove-section=.llvmbc --remove-section=.llvmcmd "$$out/libdistkv.a" dist/lib/libdistkv.a
 
 trained: setup ## `make build` with profile-guided optimization (15 more minutes)
 	scripts/train.sh $(COUNTS)
@@ -86,13 +88,17 @@ dist/lib/cmake/distkv/%: bindings/c/cmake/%.in Cargo.toml
 	@mkdir -p $(@D)
 	@sed 's/@VERSION@/$(VERSION)/; s/@SONAME@/$(SONAME)/' $< > $@
 
-# The tools, at pinned versions; an environment whose Python has gone is made anew.
-.venv/.tools: python/requirements-dev.txt | setup
+# What the wheel and the demo need. The environment is recreated if its Python no longer exists.
+.venv/.build-tools: python/requirements-dev.txt | setup
 	@.venv/bin/python -c '' 2>/dev/null || { rm -rf .venv; "$$(scripts/python.sh)" -m venv .venv; }
+	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --constraint $< maturin tqdm
+	@touch $@
+
+.venv/.tools: python/requirements-dev.txt .venv/.build-tools
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	@touch $@
 
-dist/python/.built: $(WHEEL) .venv/.tools | setup
+dist/python/.built: $(PROGRAM) $(call sources,python) .venv/.build-tools | setup
 	@rm -rf dist/python
 	$(call cached,wheel,dist/python)
 	@touch $@
@@ -143,7 +149,7 @@ $(SWIFT): $(UNIFFI) $(call sources,bindings/uniffi/swift)
 
 swift: $(SWIFT) ## build the Swift package and its native library into dist/swift/distkv
 
-demo: build ## start a local cluster, kill a node and verify that no data is lost
+demo: $(BINARY) .venv/.wheel ## start a local cluster, kill a node and verify that no data is lost
 	.venv/bin/python examples/python/demo.py
 
 .venv/.package-tools: scripts/requirements-package.txt .venv/.tools
@@ -173,7 +179,7 @@ polyglot-demo: build $(POLYGLOT) ## run Python, C++, Kotlin and Swift programs t
 
 install: SHARE = $(DESTDIR)$(PREFIX)/share
 install: ## copy dist/ to $(DESTDIR)$(PREFIX), with the manual and completions; run `make build` first, without root
-	@test -e $(BINARY) -a -e $(PKGCONFIG) || { echo 'nothing built yet: run `make build` first' >&2; exit 1; }
+	@test -e $(BINARY) -a -e $(PKGCONFIG) || { echo 'the program or the C library is not built: run `make build` first' >&2; exit 1; }
 	install -d $(addprefix $(DESTDIR)$(PREFIX)/,bin lib/pkgconfig lib/cmake/distkv include/distkv)
 	install -m 755 $(BINARY) $(DESTDIR)$(PREFIX)/bin/
 	install -m 755 dist/lib/$(SHARED) $(DESTDIR)$(PREFIX)/lib/

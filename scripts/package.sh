@@ -18,14 +18,13 @@ mkdir -p "$toolchain"
 for tool in cc c++; do
     cat >"$toolchain/$tool" <<END
 #!/usr/bin/env bash
-# Zig's linker has no --icf.
-exec cargo-zigbuild zig $tool -- -target $arch-linux-gnu.$glibc -g0 "\${@/#-Wl,--icf=*/-g0}"
+exec cargo-zigbuild zig $tool -- -target $arch-linux-gnu.$glibc -g0 "\$@"
 END
     chmod +x "$toolchain/$tool"
 done
 rocksdb=$(DISTKV_ZIG=$toolchain scripts/rocksdb.sh)
 export ROCKSDB_LIB_DIR=$rocksdb/lib ROCKSDB_INCLUDE_DIR=$rocksdb/include ROCKSDB_STATIC=1
-export CARGO_TARGET_DIR=$cache/package CARGO_PROFILE_RELEASE_DEBUG=false
+export CARGO_TARGET_DIR=$cache/package CARGO_INCREMENTAL=0
 variable=${triple//-/_}
 export "CC_$variable=$toolchain/cc" "CXX_$variable=$toolchain/c++" "CARGO_TARGET_${variable^^}_LINKER=$toolchain/cc"
 # shellcheck source=scripts/env.sh

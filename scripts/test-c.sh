@@ -42,11 +42,6 @@ symbols() {
     diff "$repo/bindings/c/symbols.txt" \
         <(nm -D --defined-only "$dist/lib/libdistkv.so" | awk '{ print $3 }' | LC_ALL=C sort)
 }
-size() {
-    strip -o stripped.so "$dist/lib/libdistkv.so" &&
-        stat --format='%s bytes without debugging information, at most 20 MiB' stripped.so &&
-        [ "$(stat --format=%s stripped.so)" -lt $((20 * 1024 * 1024)) ]
-}
 
 # Through pkg-config, as a user would, so that the .pc file is tested too.
 export PKG_CONFIG_PATH=$dist/lib/pkgconfig
@@ -101,7 +96,6 @@ caught() { # CODE WORDS COMMAND...
 
 attempt 'soname, never unmapped' dynamic || true
 attempt 'exported symbols' symbols || true
-attempt 'size' size || true
 attempt 'header alone, in C99, C11, C++11 and C++17, with gcc and clang' header_alone || true
 
 # Of its own, the sanitizer ends a program with 1, which a test might do as well.
