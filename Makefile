@@ -420,6 +420,7 @@ placement: setup ## compute placement and metadata costs for 10 to 1,000 nodes
 
 check: setup .venv/.tools ## check formatting, lints, rustdoc, lock file, header and licences; modifies no source
 	cargo metadata --locked --format-version 1 >/dev/null
+	scripts/version.sh --check
 	cargo fmt --all --check
 	$(ENV) cargo clippy --workspace --all-targets --locked --keep-going -- -D warnings
 	$(ENV) RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --keep-going
@@ -431,7 +432,8 @@ check: setup .venv/.tools ## check formatting, lints, rustdoc, lock file, header
 
 ## --- maintenance --------------------------------------------------------------------------------
 
-fix: setup header ## format the code and regenerate the C header
+fix: setup header ## format the code, regenerate the C header and copy the version from Cargo.toml
+	scripts/version.sh
 	cargo fmt --all
 
 reference: setup ## regenerate docs/cli.md from the --help text
