@@ -226,11 +226,8 @@ compile-tests: setup
 test-long: $(BINARY)
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" $(TESTS) --test it --test scripts -- --ignored $(ONLY)
 
-# Without RocksDB, so that is not looked for. Only our own crates have their level of optimization from here.
-SIM_OPT := 2
-SIM = export ROCKSDB_LIB_DIR=unused; $(ENV) CARGO_PROFILE_DEV_OPT_LEVEL=$(SIM_OPT) cargo run --quiet --locked -p sim --features machine --
-# For a few seeds, optimizing takes longer than it saves.
-test-sim: SIM_OPT := 0
+# The simulation needs no RocksDB. The optimization level applies only to the workspace's crates.
+SIM = export ROCKSDB_LIB_DIR=unused; $(ENV) CARGO_PROFILE_DEV_OPT_LEVEL=1 cargo run --quiet --locked -p sim --features machine --
 test-sim: setup
 	$(SIM) --seeds 3
 
@@ -418,12 +415,15 @@ bench-bindings: build ## measure each binding's call overhead relative to Rust: 
 placement: setup ## compute placement and metadata costs for 10 to 1,000 nodes
 	$(BENCH) placement
 
+# With --examples, `cargo doc` enables the same features as `cargo check --all-targets`, so it compiles nothing.
+CLIPPY := $(ENV) RUSTC_WORKSPACE_WRAPPER="$$PWD/scripts/clippy.sh"
 check: setup .venv/.tools ## check formatting, lints, rustdoc, lock file, header and licences; modifies no source
 	cargo metadata --locked --format-version 1 >/dev/null
 	scripts/version.sh --check
 	cargo fmt --all --check
-	$(ENV) cargo clippy --workspace --all-targets --locked --keep-going -- -D warnings
-	$(ENV) RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --keep-going
+	$(CLIPPY) cargo check --workspace --all-targets --locked --keep-going
+	$(CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --workspace --exclude distkv-c --exclude distkv-abi \
+		--lib --bins --examples --no-deps --locked --keep-going
 	scripts/lint.sh
 	$(ENV) cargo run --quiet --locked -p xtask -- header --check
 	@deny=$$(command -v .venv/bin/cargo-deny cargo-deny | head -n 1) || true; \

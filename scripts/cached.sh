@@ -23,7 +23,7 @@ key() {
         cc --version
         getconf GNU_LIBC_VERSION || true
         cat "${CARGO_HOME:-$HOME/.cargo}/config.toml" .cargo/config.toml 2>/dev/null || true
-        env | grep -E '^(RUSTC=|RUSTFLAGS|CARGO_(BUILD|ENCODED|PROFILE|TARGET)_|ROCKSDB_|CC=|CXX|CFLAGS)' | LC_ALL=C sort || true
+        env | grep -E '^(RUSTC=|RUSTFLAGS|CARGO_INCREMENTAL|CARGO_(BUILD|ENCODED|PROFILE|TARGET)_|ROCKSDB_|CC=|CXX|CFLAGS)' | LC_ALL=C sort || true
     } | sha256sum | cut -d ' ' -f 1
 }
 

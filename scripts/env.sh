@@ -9,7 +9,7 @@
 #
 # Cargo names what it compiles from a workspace by the path inside that workspace, so two clones in one
 # target directory would take each other's results for their own wherever the files are old enough.
-# It also goes by the workspace wrapper, so each clone has its own, one that does nothing; clippy,
+# It also goes by the workspace wrapper, so each clone has its own, one that does nothing; `cargo clippy`,
 # which puts itself in that place, goes by where its settings are.
 
 distkv_scripts=$(cd "$(dirname "${BASH_SOURCE[0]:-$0}")" && pwd)

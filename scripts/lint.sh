@@ -39,7 +39,18 @@ run_ruff() { .venv/bin/ruff check --quiet --no-cache "$@" && .venv/bin/ruff form
 run_mypy() { .venv/bin/mypy --config-file python/pyproject.toml --follow-imports silent --cache-dir dist/mypy "$@"; }
 run_shellcheck() { shellcheck --external-sources "$@"; }
 run_clang_tidy_c() { clang-tidy --quiet "$@" -- -x c -std=c11 -Iinclude; }
-run_clang_tidy_cpp() { clang-tidy --quiet "$@" -- -x c++ -std=c++17 -Iinclude; }
+
+# This takes minutes, so a pass is cached until the tool, its settings or any C or C++ file changes.
+run_clang_tidy_cpp() {
+    local inputs
+    mkdir -p dist/lint
+    printf '%s\0' "$@" >dist/lint/files
+    clang-tidy --version >dist/lint/version || return
+    inputs=$(git ls-files --cached --others --exclude-standard '*.[ch]' '*.[ch]pp' '*.clang-tidy' |
+        grep -vxFf <(git ls-files --deleted) | tr '\n' ' ')
+    scripts/cached.sh clang-tidy "$inputs scripts/lint.sh dist/lint/files dist/lint/version" dist/lint \
+        xargs --null --arg-file=dist/lint/files --max-procs="$(nproc)" -I{} clang-tidy --quiet {} -- -x c++ -std=c++17 -Iinclude
+}
 
 run_ktlint() {
     local jar=$cache/ktlint-cli-$ktlint_version-all.jar

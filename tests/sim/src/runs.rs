@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, ExitCode, Output};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -20,35 +19,36 @@ const SHOWN: usize = 6;
 /// So many seeds have had every kind of trouble.
 const MANY: u64 = 100;
 
-/// Tells all of them, as many at once as there are processors.
+/// Runs the seeds, as many at once as there are processors.
 pub fn run(options: &Options) -> ExitCode {
     machine::fix_addresses();
     let plant = options.plant.as_deref();
-    let (next, sum) = (AtomicU64::new(options.first), Mutex::new(Sum::default()));
-    let end = options.first + options.seeds;
+    let seeds = options.first..options.first + options.seeds;
+    // Two seeds run twice, to check determinism. Every third seed has large values, and so snapshots.
+    let mut repeated = BTreeSet::from([options.first, options.first.next_multiple_of(3)]);
+    repeated.retain(|seed| plant.is_none() && seeds.contains(seed));
+    let second_runs = repeated.into_iter().rev().map(|seed| (seed, true));
+    let queue = Mutex::new(second_runs.chain(seeds.map(|seed| (seed, false))));
+    let (sum, repeats) = (Mutex::new(Sum::default()), Mutex::new(BTreeMap::new()));
     let processors = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         for _ in 0..processors {
             scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let found = plant.is_some() && !sum.lock().unwrap().failed.is_empty();
-                    if seed >= end || found {
-                        return;
-                    }
+                while plant.is_none() || sum.lock().unwrap().failed.is_empty() {
+                    let Some((seed, repeat)) = queue.lock().unwrap().next() else { return };
                     let told = tell(seed, options, plant);
-                    sum.lock().unwrap().add(seed, told, options);
+                    if repeat {
+                        repeats.lock().unwrap().insert(seed, told);
+                    } else {
+                        sum.lock().unwrap().add(seed, told, options);
+                    }
                 }
             });
         }
     });
     let mut sum = sum.into_inner().unwrap();
-    if plant.is_none() {
-        // The stories of every third seed have large values, and with them snapshots.
-        let twice = BTreeSet::from([options.first, options.first.next_multiple_of(3)]);
-        for seed in twice.into_iter().filter(|seed| *seed < end) {
-            sum.compare(seed, tell(seed, options, None));
-        }
+    for (seed, told) in repeats.into_inner().unwrap() {
+        sum.compare(seed, told);
     }
     println!("{sum}");
     let verdict = match plant {
