@@ -9,17 +9,18 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 minutes=$1
 shift
 
-if ! cargo +nightly fuzz --version >/dev/null 2>&1; then
-    printf 'fuzz: libFuzzer wants more than a stable Rust. To have it:\n  %s\n  %s\n' \
-        'rustup toolchain install nightly --profile minimal' 'cargo install --locked cargo-fuzz' >&2
+if ! cargo +nightly --version >/dev/null 2>&1; then
+    echo 'fuzz: libFuzzer needs nightly Rust: rustup toolchain install nightly --profile minimal' >&2
     exit 1
 fi
 
-# Without RocksDB, and with everything compiled for coverage: so in a place of its own.
+# A separate target directory, because everything is instrumented for coverage.
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/distkv/fuzz
+PATH=$PATH:$cache/bin
+cargo +nightly fuzz --version >/dev/null 2>&1 || cargo install --locked --debug --root "$cache" cargo-fuzz
 # Threads of a node that lives to the end hold what looks like leaks to the address sanitizer.
 export ASAN_OPTIONS="${ASAN_OPTIONS:+$ASAN_OPTIONS:}detect_leaks=0"
-build=(--fuzz-dir tests/fuzz --target-dir "$cache/target" --features libfuzzer)
+build=(--fuzz-dir tests/fuzz --target-dir "$cache/target" --features libfuzzer --codegen-units 16)
 for target in "$@"; do
     cargo +nightly fuzz build "${build[@]}" "$target"
 done
