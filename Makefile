@@ -38,7 +38,7 @@ HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h incl
 PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
-.PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-fixture compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
+.PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
 	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
@@ -206,7 +206,7 @@ CONFORMANCE := dist/conformance/table
 test: setup ## the tests that every change must pass, in every language (each also alone: test-rust, test-sim, test-python, test-c, ...)
 	@$(AT_ONCE) test-sim compile-tests build kotlin-if-available compile-swift-tests $(CONFORMANCE)
 	@$(SUBMAKE) test-rust test-python
-	@$(AT_ONCE) test-fixture test-c test-kotlin test-swift
+	@$(AT_ONCE) test-compat test-c test-kotlin test-swift
 	@$(SUBMAKE) conformance
 
 test-full: test test-long test-injected test-sanitizers test-install test-polyglot test-deploy compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, deployment, compatibility
@@ -258,12 +258,13 @@ PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .
 test-python: build
 	$(PYTEST) --numprocesses=$(THREADS) --dist=loadfile python/tests examples/python
 
-test-fixture: build
-	$(PYTEST) tests/compat/test_fixture.py
+# The part of `compat` that needs no build of a release.
+test-compat: build
+	$(PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http}.py
 
-compat: build kotlin-if-available $(SWIFT) ## test the released version's programs, clients and data against this version
+compat: build kotlin-if-available $(SWIFT) ## test the programs, clients and data of every release against this version
 	$(PYTEST) tests/compat
-	@$(SUBMAKE) upgrade FROM=468ad0c
+	@for release in $$(cat tests/compat/releases.txt); do $(SUBMAKE) upgrade FROM=$$release; done
 
 test-deploy: build ## test certificate rotation, grpcurl, the Go and Node clients, Prometheus and the files in examples/deploy
 	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" .venv/bin/python -m pytest --numprocesses=3 tests/deploy

@@ -40,6 +40,8 @@ extract_source() {
 # Shares intermediate files with the current build, so dependencies are not compiled again. Those of workspace crates
 # have a different hash in each source tree (see env.sh). Final artifacts go to a private directory.
 build() (
+    # The current profiles, which end the manifest, replace the old ones: the dependencies were compiled with them.
+    { git show "$commit:Cargo.toml" | sed '/^\[profile\./,$d' && sed -n '/^\[profile\./,$p' Cargo.toml; } >"$cache/source/Cargo.toml"
     cd "$cache/source"
     # shellcheck source=/dev/null
     . scripts/env.sh
@@ -49,7 +51,7 @@ build() (
     options=(--release --locked)
     for package in kvcore distkv-standalone distkv-c distkv-uniffi; do
         options+=(--config "profile.release.package.$package.opt-level=0")
-        options+=(--config "profile.release.package.$package.debug=false")
+        options+=(--config "profile.release.package.$package.incremental=false")
     done
     out=$CARGO_TARGET_DIR/release
     rm -rf "$cache/partial"

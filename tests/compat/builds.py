@@ -10,12 +10,18 @@ from pathlib import Path
 
 from processes import BUILD_TIMEOUT, run
 
-RELEASES = ["468ad0c"]
+# Oldest first. The Makefile reads the same file.
+RELEASES = Path(__file__).with_name("releases.txt").read_text().split()
 
 ROOT = Path(__file__).resolve().parents[2]
 DIST = ROOT / "dist"
 NEW_BINARY = DIST / "bin/distkv"
 NEW_LIBRARY = DIST / "lib/libdistkv.so.0"
+
+
+def since(commit: str) -> list[str]:
+    """Returns that release and the later ones."""
+    return RELEASES[RELEASES.index(commit) :]
 
 
 @contextmanager

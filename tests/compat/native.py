@@ -35,3 +35,12 @@ def loaded_libraries(directory: Path) -> set[Path]:
     """Returns the distkv libraries that were loaded under `loader_environment`."""
     log = "".join(file.read_text() for file in directory.glob("loader.*"))
     return {Path(path) for path in re.findall(r"calling init: (.*/libdistkv\.so.*)", log)}
+
+
+def exported_symbols(library: Path) -> set[str]:
+    require("nm")
+    return {line.split()[-1] for line in run("nm", "--dynamic", "--defined-only", library).splitlines()}
+
+
+def recorded_symbols(release: Release) -> set[str]:
+    return set((release.source / "bindings/c/symbols.txt").read_text().split())

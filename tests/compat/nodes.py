@@ -18,6 +18,16 @@ def free_address() -> str:
         return f"{host}:{listener.getsockname()[1]}"
 
 
+def certificates(binary: Path, directory: Path, address: str = "127.0.0.1") -> Path:
+    """Creates the TLS directories `node`, `root` and `alice` in `directory`, and returns it."""
+    directory.mkdir()
+    run(binary, "certs", "ca", "ca", cwd=directory)
+    host = address.partition(":")[0]
+    for kind, name, out in [("node", host, "node"), ("client", "root", "root"), ("client", "alice", "alice")]:
+        run(binary, "certs", kind, name, "--ca=ca", f"--out={out}", cwd=directory)
+    return directory
+
+
 class Node:
     """A data directory, an address, and the process that currently uses them."""
 

@@ -67,7 +67,10 @@ def check_worker(language: str, directory: Path, *worker: object, **options: Any
         with distkv.connect(wait_for_output(r"listen=(\S+) ")[1], timeout=60) as client:
             client.put_many({f"job/{index}": "open" for index in range(3)})
             client.put("start", "now")
+            done = [f"done by {language}".encode()] * 3
+            wait_until(lambda: [value for _, value in client.scan(prefix="job/")] == done, f"the jobs of {log}")
+            # Workers of the first release wait for "start", and later ones run until "stop".
+            client.put("stop", "now")
             wait_for_output(re.escape(f"{language} did 3 jobs"))
-            assert [value.decode() for _, value in client.scan(prefix="job/")] == [f"done by {language}"] * 3
         process.communicate(timeout=TIMEOUT)
         assert process.returncode == 0, log.read_text()

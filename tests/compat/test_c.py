@@ -3,8 +3,9 @@
 from pathlib import Path
 
 import pytest
-from builds import DIST, NEW_LIBRARY, Release
-from native import compile_native, loaded_libraries, loader_environment
+from builds import DIST, NEW_BINARY, NEW_LIBRARY, Release
+from native import compile_native, exported_symbols, loaded_libraries, loader_environment, recorded_symbols
+from nodes import certificates
 from processes import require, run, run_unchecked
 from released_programs import check_conformance, check_worker
 
@@ -33,29 +34,23 @@ def with_current_refusals(source: Path, directory: Path) -> Path:
 
 
 def source_flags(source: Path) -> list[str]:
-    return ["-fno-exceptions"] if source.stem == "no_exceptions" else []
-
-
-def exported_symbols(library: Path) -> set[str]:
-    return {line.split()[-1] for line in run("nm", "--dynamic", "--defined-only", library).splitlines()}
+    return ["-fno-exceptions"] if "no_exceptions" in source.stem else []
 
 
 def check_programs(release: Release, sources: list[Path], directory: Path, subtests: pytest.Subtests) -> None:
     assert sources
+    environment = {"TEST_CERTS": certificates(NEW_BINARY, directory / "certs")}
     for source in sources:
         with subtests.test(source.name):
             program = compile_native(release, [with_current_refusals(source, directory)], *source_flags(source))
             cwd = directory / f"{source.name}.run"
             cwd.mkdir()
-            run(program, cwd=cwd, env=loader_environment(NEW_LIBRARY, cwd))
+            run(program, cwd=cwd, env=loader_environment(NEW_LIBRARY, cwd) | environment)
             assert loaded_libraries(cwd) == {NEW_LIBRARY}
 
 
-def test_exported_symbols_exist(release: Release) -> None:
-    require("nm")
-    old = exported_symbols(release.library)
-    assert "distkv_version" in old
-    assert old - exported_symbols(NEW_LIBRARY) == set()
+def test_recorded_symbols_are_complete(release: Release) -> None:
+    assert recorded_symbols(release) == exported_symbols(release.library)
 
 
 @pytest.mark.parametrize(

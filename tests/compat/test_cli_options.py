@@ -6,42 +6,24 @@ from pathlib import Path
 
 import pytest
 from builds import NEW_BINARY, Release
-from nodes import Cluster
-from processes import run, run_unchecked
-
-
-def commands(binary: Path) -> set[str]:
-    return set(re.findall(r"^  ([a-z][a-z-]*)  ", run(binary, "-h"), re.MULTILINE)) - {"help"}
-
-
-def options(binary: Path, *command: str) -> set[str]:
-    """Lists the flags in a command's help, with whether they take a value, their choices and their variables."""
-    found = set()
-    for entry in re.split(r"\n {2,6}(?=[-<\[])", run(binary, *command, "-h"))[1:]:
-        declaration = re.split(r"  |\n", entry)[0]
-        for flag in re.findall(r"--?\w[\w-]*", declaration) or ["positional"]:
-            found.add(f"{flag} VALUE" if " <" in declaration else flag)
-            found.update(f"{flag} ${variable}" for variable in re.findall(r"\[env:\s+(\w+)", entry))
-            for choices in re.findall(r"\[possible\s+values:([^\]]*)", entry):
-                found.update(f"{flag}={choice.strip()}" for choice in choices.split(","))
-    return found
+from cli_help import interface, recorded_interface
+from nodes import Cluster, certificates, free_address
+from processes import run_unchecked
 
 
 def test_commands_and_flags_exist(release: Release) -> None:
-    old = commands(release.binary)
-    assert {"serve", "completion"} <= old
-    assert {"--json", "--prefer=nearest", "--endpoints $DISTKV_ENDPOINTS"} <= options(release.binary, "get")
-    assert old - commands(NEW_BINARY) == set()
-    assert options(release.binary) - options(NEW_BINARY) == set()
-    for command in sorted(old):
-        assert options(release.binary, command) - options(NEW_BINARY, command) == set(), command
+    old, new = recorded_interface(release.commit), interface(NEW_BINARY)
+    assert {"distkv serve", "distkv completion"} <= old.keys()
+    assert {"--json", "--prefer=nearest", "--endpoints $DISTKV_ENDPOINTS"} <= old["distkv get"]
+    assert {command: missing for command in old if (missing := old[command] - new.get(command, set()))} == {}
 
 
 @pytest.mark.parametrize("form", ["flags", "file"])
 def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path) -> None:
     with Cluster(tmp_path, 1) as cluster:
         node = cluster.nodes[0]
-        settings = {
+        tls = certificates(NEW_BINARY, tmp_path / "certs", node.address) / "node"
+        known = {
             "listen": node.address,
             "advertise": node.address,
             "data_dir": str(node.directory),
@@ -59,10 +41,28 @@ def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path)
             "disk_reserve": 0,
             "snapshot_rate": "8MiB",
             "compaction_rate": "64MiB",
+            "bootstrap_expect": 1,
+            "feature_level": 6,
+            "heartbeat_interval": "200ms",
+            "election_timeout": 1.5,
+            "scrub_rate": "1MiB",
+            "scrub_interval": "1h",
+            "rebuild": False,
+            "tls_dir": str(tls),
+            "tls_ca": str(tls / "ca.crt"),
+            "tls_cert": str(tls / "tls.crt"),
+            "tls_key": str(tls / "tls.key"),
+            "allow_plaintext": True,
+            "same_user_only": False,
+            "http_listen": free_address(),
+            "disable_request_metrics": True,
+            "log_format": "text",
         }
+        released = re.findall(r"--([\w-]+)", " ".join(recorded_interface(release.commit)["distkv serve"]))
+        names = {flag.replace("-", "_") for flag in released} - {"config", "help"}
+        assert names - known.keys() == set(), "add the release's settings to this test"
+        settings = {name: value for name, value in known.items() if name in names}
         flags = {"--" + name.replace("_", "-"): json.dumps(value).strip('["]') for name, value in settings.items()}
-        released = set(re.findall(r"--[\w-]+", " ".join(options(release.binary, "serve"))))
-        assert released - flags.keys() == {"--config", "--help"}, "add the release's settings to this test"
         if form == "flags":
             node.serve(NEW_BINARY, *(f"{flag}={value}" for flag, value in flags.items()))
         else:

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from builds import NEW_BINARY, Release
-from nodes import Cluster
-from processes import run, run_unchecked
+from builds import NEW_BINARY, Release, since
+from cli_help import interface, recorded_interface
+from nodes import Cluster, certificates
+from processes import run, run_unchecked, spawn, wait_until
 
 # Scripts parse the output of these commands, so it must stay identical; JSON objects may gain keys.
 DATA_COMMANDS = [
@@ -35,6 +36,25 @@ DATA_COMMANDS = [
     "tune --moves-per-node 4 --move-rate 32MiB --dead-node-timeout 600 --max-dead-fraction 0.6 --json",
 ]
 FAILING_COMMANDS = ["get absent", "put a 3 --if-absent", "delete a --if-revision 99", "load absent", "get --unknown"]
+# Added by e09bf78.
+LATER_DATA_COMMANDS = [
+    "get b --raw",
+    "commit --if-absent c --if-empty-prefix none/ --if-empty-range x y --put c 1 --put d 2 --delete b",
+    "increment c 5",
+    "increment c --json",
+    "count c",
+    "count c --json",
+    "put e 1 --ttl 1h",
+    "ttl e --set 2h",
+    "ttl e --clear",
+    "ttl e",
+    "delete-prefix d --json",
+    "load input.csv --header --key-column id --value-column name --dry-run --json",
+    "load input.csv --header --key-column id --value-column name",
+    "lock job --ttl 30 -- echo held",
+    "dump --format tsv",
+]
+LATER_FAILING_COMMANDS = ["commit --if-absent c --put c 1", "increment binary", "ttl absent", "lock job -- false"]
 
 Observations = dict[str, set[str]]
 
@@ -52,15 +72,20 @@ def json_schema(value: object, path: str = "") -> Iterator[str]:
             yield from json_schema(item, f"{path}[]")
 
 
-def observe_data_commands(client: Path, server: Path, directory: Path) -> Observations:
+def observe_data_commands(release: Release, client: Path, server: Path, directory: Path) -> Observations:
     observed = {}
+    commands = DATA_COMMANDS + FAILING_COMMANDS
+    if release.commit in since("e09bf78"):
+        commands += LATER_DATA_COMMANDS + LATER_FAILING_COMMANDS
     with Cluster(directory, 1) as cluster:
         cluster.bootstrap(server)
         (directory / "input.tsv").write_text("binary\t\\xff\\t\n\\xfe\tvalue\n")
-        for command in DATA_COMMANDS + FAILING_COMMANDS:
-            arguments = [*command.split(), "--endpoints", cluster.endpoints, "--timeout=60"]
+        (directory / "input.csv").write_text('name,id\n"Lovelace, Ada",user/1\n')
+        for command in commands:
+            name, *rest = command.split()
+            arguments = [name, "--endpoints", cluster.endpoints, "--timeout=60", *rest]
             result = run_unchecked(client, *arguments, cwd=directory, stdin="from stdin")
-            assert (result.returncode == 0) == (command in DATA_COMMANDS), result
+            assert (result.returncode == 0) == (command in DATA_COMMANDS + LATER_DATA_COMMANDS), result
             observed[command] = {f"exit code {result.returncode}"}
             if "--json" in command:
                 objects = result.stdout.splitlines() if command.startswith("scan") else [result.stdout]
@@ -71,7 +96,7 @@ def observe_data_commands(client: Path, server: Path, directory: Path) -> Observ
     return observed
 
 
-def observe_admin_commands(client: Path, server: Path, directory: Path) -> Observations:
+def observe_admin_commands(release: Release, client: Path, server: Path, directory: Path) -> Observations:
     observed = {}
     with Cluster(directory) as cluster:
         cluster.bootstrap(server)
@@ -90,6 +115,9 @@ def observe_admin_commands(client: Path, server: Path, directory: Path) -> Obser
         record("ring")
         record("plan", "--with-node=2:east", "--without-node", third.address)
         record("transfer", "0", second.address)
+        if release.commit in since("e09bf78"):
+            record("health", "--wait=120")
+            record("ok-to-stop", third.address, "--wait=120")
         third.stop(signal.SIGKILL)
         record("remove", third.address, "--force")
         record("leave", second.address, "--wait=120")
@@ -99,19 +127,67 @@ def observe_admin_commands(client: Path, server: Path, directory: Path) -> Obser
     return observed
 
 
-def observe(client: Path, server: Path, directory: Path) -> Observations:
-    data = observe_data_commands(client, server, directory / "data")
-    return data | observe_admin_commands(client, server, directory / "admin")
+def observe_tls_node(client: Path, server: Path, directory: Path) -> Observations:
+    """Runs the commands for access control, watches, splits and backups."""
+    observed = {}
+    with Cluster(directory, 1) as cluster:
+        node = cluster.nodes[0]
+        certs = certificates(client, directory / "certs", node.address)
+        node.start(server, f"--tls-dir={certs / 'node'}", "--partitions=2")
+        node.wait_ready()
+        connection = ("--endpoints", node.address, "--timeout=60", f"--tls-dir={certs / 'root'}")
+
+        def call(command: str) -> str:
+            return run(client, *command.split(), *connection, cwd=directory)
+
+        def record(command: str, output: str) -> None:
+            observed[command] = set(json_schema(json.loads(output)))
+
+        for command in ("role add app", "role grant app read app/", "user add alice", "user grant alice app"):
+            call(command)
+        call("put app/key value --ttl=1h")
+        token = (f"--token={call('token create alice').strip()}", f"--tls-ca={certs / 'root/ca.crt'}")
+        assert cluster.cli(client, "get", "app/key", "--raw", *token) == "value"
+        call("upgrade finalize")
+        for command in ("user list", "role list", "ttl app/key", "upgrade status", "split 0", "partitions", "backup b"):
+            record(command, call(f"{command} --json"))
+        (alice,) = (user for user in json.loads(call("user list --json")) if user["name"] == "alice")
+        call(f"token revoke {alice['tokens'][0]}")
+        for command in ("user revoke alice app", "user remove alice", "role revoke app app/", "role remove app"):
+            call(command)
+
+        events = directory / "events"
+        watch = ("watch", "--prefix=app/", "--initial", "--json")
+        with events.open("w") as file, spawn(client, *watch, *connection, stdout=file):
+            wait_until(lambda: "\n" in events.read_text(), "an event")
+        record("watch", events.read_text().splitlines()[0])
+
+        node.stop()
+        for command in ("verify b", "restore b --data-dir=restored", "salvage n0 --out=salvaged"):
+            record(command, run(server, *command.split(), "--json", cwd=directory))
+    return observed
+
+
+def observe(release: Release, client: Path, server: Path, directory: Path) -> Observations:
+    observed = observe_data_commands(release, client, server, directory / "data")
+    observed |= observe_admin_commands(release, client, server, directory / "admin")
+    if release.commit in since("e09bf78"):
+        observed |= observe_tls_node(client, server, directory / "tls")
+    return observed
+
+
+def test_recorded_flags_are_complete(release: Release) -> None:
+    assert recorded_interface(release.commit) == interface(release.binary)
 
 
 @pytest.fixture(scope="module")
 def expected(release: Release, tmp_path_factory: pytest.TempPathFactory) -> Observations:
-    return observe(release.binary, release.binary, tmp_path_factory.mktemp("released"))
+    return observe(release, release.binary, release.binary, tmp_path_factory.mktemp("released"))
 
 
 @pytest.mark.parametrize("client", ["old", "new"])
 def test_output_with_new_nodes(release: Release, expected: Observations, client: str, tmp_path: Path) -> None:
-    actual = observe(release.binary if client == "old" else NEW_BINARY, NEW_BINARY, tmp_path)
+    actual = observe(release, release.binary if client == "old" else NEW_BINARY, NEW_BINARY, tmp_path)
     missing = {command: difference for command in expected if (difference := expected[command] - actual[command])}
     assert missing == {}
 

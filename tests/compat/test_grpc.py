@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 from builds import NEW_BINARY, ROOT, Release
 from nodes import Cluster
-from processes import require, run
+from processes import require, run, spawn, wait_until
 
 # Route, encoded request, and bytes that the response must contain. The calls are made in this order.
+# A request of None repeats the previous response, which has the id of a lease in the same field.
 CALLS = [
     ("distkv.v1.Kv/Put", b"\x0a\x03key\x12\x05value", b"\x08\x01"),
     ("distkv.v1.Kv/Get", b"\x0a\x03key", b"\x0a\x05value\x10\x01"),
@@ -16,6 +17,20 @@ CALLS = [
     ("distkv.v1.Kv/GetMany", b"\x0a\x03key", b"\x0a\x05other\x10\x02"),
     ("distkv.v1.Kv/Scan", b"\x0a\x01k", b"\x0a\x03key\x12\x05other\x18\x02"),
     ("distkv.v1.Kv/Delete", b"\x0a\x03key", b"\x08\x01"),
+    ("distkv.v1.Kv/Commit", b"\x12\x08\x0a\x03key\x12\x015", b"\x0a\x04\x0a\x02\x08"),
+    ("distkv.v1.Kv/Increment", b"\x0a\x03key\x10\x04", b"\x08\x0e"),
+    ("distkv.v1.Kv/Count", b"\x0a\x01k", b"\x08\x01"),
+    ("distkv.v1.Kv/DeletePrefix", b"\x0a\x01k", b"\x08\x01"),
+    ("distkv.v1.Coordination/Write", b"\x12\x0c\x0a\x03key\x12\x05value", b"\x0a\x04\x0a\x02\x08"),
+    # A TTL of six days. The last two bytes of what remains are the same for 17 minutes.
+    ("distkv.v1.Coordination/SetTtl", b"\x0a\x03key\x10\xff\xff\xbf\xff\x01", b"\x08\x01"),
+    ("distkv.v1.Coordination/GetTtl", b"\x0a\x03key", b"\xff\x01"),
+    ("distkv.v1.Coordination/Watch", b"\x0a\x03key\x18\x01", b"\x0a\x03key\x12\x05value"),
+    ("distkv.v1.Coordination/GrantLease", b"\x08\xe0\xd4\x03", b"\x10\xe0\xd4\x03"),
+    ("distkv.v1.Coordination/RenewLease", None, b"\x10\xe0\xd4\x03"),
+    ("distkv.v1.Coordination/RevokeLease", None, b"\0\0\0\0\0"),
+    ("distkv.v1.Coordination/Lock", b"\x0a\x03job\x20\xe0\xd4\x03", b"job"),
+    ("distkv.v1.Cluster/GetStatus", b"", b"\x30\x04\x38\x03"),
     ("distkv.v1.Cluster/Describe", b"", b'"partitions":4'),
     ("distkv.v1.Cluster/Routes", b"", b"\x10\x04"),
     ("distkv.v1.Cluster/Plan", b"", b'"moves":'),
@@ -26,19 +41,24 @@ CALLS = [
 ]
 
 
-def call(address: str, route: str, message: bytes, directory: Path) -> tuple[int, bytes]:
-    """Sends one message with curl, which shares no code with the node. Returns the gRPC status and the body."""
+def check_call(address: str, route: str, message: bytes, expected: bytes, directory: Path) -> bytes:
+    """Sends one message with curl, which shares no code with the node. Returns the response message."""
     request, response = directory / "request", directory / "response"
     request.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
     response.write_bytes(b"")
-    headers = run(
+    curl = (
         *("curl", "--silent", "--show-error", "--noproxy", "*", "--http2-prior-knowledge", "--dump-header", "-"),
         *("--header", "content-type: application/grpc", "--header", "te: trailers"),
-        *("--data-binary", f"@{request}", "--output", response, f"http://{address}/{route}"),
+        *("--data-binary", f"@{request}", "--no-buffer", "--output", response, f"http://{address}/{route}"),
     )
-    status = re.search(r"grpc-status: (\d+)", headers)
-    assert status, f"{route}: {headers}"
-    return int(status[1]), response.read_bytes()
+    if route.endswith("/Watch"):
+        # The stream does not end, so it has no status.
+        with spawn(*curl) as process:
+            wait_until(lambda: process.poll() is not None or expected in response.read_bytes(), route)
+    else:
+        assert "grpc-status: 0" in run(*curl), route
+    assert expected in response.read_bytes(), route
+    return response.read_bytes()[5:]
 
 
 def test_promised_fields_are_kept(release: Release) -> None:
@@ -56,7 +76,7 @@ def test_public_routes_respond(release: Release, tmp_path: Path) -> None:
     assert {"/".join(route) for route in promised} <= {route for route, _, _ in CALLS}, "add the route to CALLS"
     with Cluster(tmp_path, 1) as cluster:
         cluster.bootstrap(NEW_BINARY)
+        previous = b""
         for route, request, expected in CALLS:
-            status, response = call(cluster.endpoints, route, request, tmp_path)
-            assert status == 0, route
-            assert expected in response, route
+            message = previous if request is None else request
+            previous = check_call(cluster.endpoints, route, message, expected, tmp_path)

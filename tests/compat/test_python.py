@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from builds import NEW_BINARY, Release
+from builds import NEW_BINARY, RELEASES, Release, since
 from processes import run
 from released_programs import check_conformance, check_worker
 
@@ -27,7 +27,18 @@ def test_worker_runs(release: Release, tmp_path: Path) -> None:
     check_worker("Python", tmp_path, *PYTHON, release.source / "examples/polyglot/worker.py")
 
 
-@pytest.mark.parametrize("page", ["python/README.md", "docs/python.md"])
+@pytest.mark.parametrize("release", since("e09bf78"), indirect=True)
+def test_recipes_run(release: Release, tmp_path: Path) -> None:
+    tests = release.source / "examples/python/test_recipes.py"
+    run(*PYTHON, "-m", "pytest", "-p", "no:cacheprovider", f"--basetemp={tmp_path / 'tmp'}", tests, cwd=tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("release", "page"),
+    [(commit, page) for commit in RELEASES for page in ("python/README.md", "docs/python.md")]
+    + [(commit, "docs/transactions.md") for commit in since("e09bf78")],
+    indirect=["release"],
+)
 def test_documented_programs_run(release: Release, page: str, tmp_path: Path) -> None:
     text = (release.source / page).read_text()
     program = "\n".join(re.findall(r"^```python\n(.*?)^```", text, re.DOTALL | re.MULTILINE))

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from builds import Release
+from builds import Release, since
+from distkv import _settings
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -16,6 +17,19 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 def exported_names(module: Path) -> Any:
     assignments = (node for node in ast.parse(module.read_text()).body if isinstance(node, ast.Assign))
     return next(ast.literal_eval(node.value) for node in assignments if ast.unparse(node.targets[0]) == "__all__")
+
+
+def definitions(file: Path, name: str) -> Iterator[ast.ClassDef | Function]:
+    """Finds a name through the package's imports. A class is followed by its bases from the package."""
+    for node in ast.parse(file.read_text()).body:
+        if isinstance(node, ast.ClassDef | Function) and node.name == name:
+            yield node
+            for base in getattr(node, "bases", []):
+                yield from definitions(file, ast.unparse(base))
+        elif isinstance(node, ast.ImportFrom) and node.level == 1 and node.module:
+            for alias in node.names:
+                if (alias.asname or alias.name) == name:
+                    yield from definitions(next(file.parent.glob(f"{node.module}.py*")), alias.name)
 
 
 def function_problems(name: str, old: Function, new: Any) -> Iterator[str]:
@@ -41,41 +55,50 @@ def function_problems(name: str, old: Function, new: Any) -> Iterator[str]:
             yield f"{name}: positional parameters are reordered"
 
 
-def class_problems(old: ast.ClassDef, new: type) -> Iterator[str]:
+def class_problems(old: ast.ClassDef, new: type, overridden: set[str]) -> Iterator[str]:
+    """Checks the members of a class, except those that a subclass has overridden, and adds them to that set."""
     bases = {base.__name__ for base in new.__mro__[1:]}
     for base in old.bases:
         if issubclass(new, BaseException) and ast.unparse(base).split(".")[-1] not in bases:
             yield f"{old.name} is not a subclass of {ast.unparse(base)}"
-    members = {*dir(new), *inspect.get_annotations(new)}
+    members = {*dir(new), *(name for base in new.__mro__ for name in inspect.get_annotations(base))}
+    skipped = set(overridden)
     for node in old.body:
         if not isinstance(node, Function | ast.AnnAssign):
             continue
         member = node.name if isinstance(node, Function) else ast.unparse(node.target)
         name = f"{old.name}.{member}"
-        if member.startswith("_") and not member.endswith("__"):
+        if member in skipped or (member.startswith("_") and not member.endswith("__")):
             continue
+        overridden.add(member)
         if member not in members:
             yield f"{name} is missing"
         elif isinstance(node, Function) and "property" not in map(ast.unparse, node.decorator_list):
             yield from function_problems(name, node, new if member in {"__init__", "__new__"} else getattr(new, member))
 
 
-@pytest.mark.parametrize(
-    ("name", "exports", "definitions"), [("distkv", "__init__.py", "_*.py*"), ("distkv.aio", "aio.py", "aio.py")]
-)
-def test_names_and_parameters_exist(release: Release, name: str, exports: str, definitions: str) -> None:
-    package = release.source / "python/distkv"
-    module = importlib.import_module(name)
-    names = set(exported_names(package / exports))
+@pytest.mark.parametrize(("module_name", "file_name"), [("distkv", "__init__.py"), ("distkv.aio", "aio.py")])
+def test_names_and_parameters_exist(release: Release, module_name: str, file_name: str) -> None:
+    file = release.source / "python/distkv" / file_name
+    module = importlib.import_module(module_name)
+    names = set(exported_names(file))
     assert names - (set(module.__all__) & set(dir(module))) == set()
     problems: list[str] = []
-    checked = {"__version__"}
-    for file in package.glob(definitions):
-        for node in ast.parse(file.read_text()).body:
-            if isinstance(node, ast.ClassDef | Function) and node.name in names:
-                new = getattr(module, node.name)
-                is_class = isinstance(node, ast.ClassDef)
-                problems += class_problems(node, new) if is_class else function_problems(node.name, node, new)
-                checked.add(node.name)
-    assert names <= checked
+    for name in sorted(names - {"__version__"}):
+        nodes, new = list(definitions(file, name)), getattr(module, name)
+        assert nodes, name
+        overridden: set[str] = set()
+        for node in nodes:
+            is_class = isinstance(node, ast.ClassDef)
+            problems += class_problems(node, new, overridden) if is_class else function_problems(name, node, new)
     assert problems == []
+
+
+@pytest.mark.parametrize("name", ["Settings", "ClientSettings"])
+@pytest.mark.parametrize("release", since("e09bf78"), indirect=True)
+def test_setting_keywords_exist(release: Release, name: str) -> None:
+    """Signatures show only `**settings`. The package's own tests compare its TypedDicts with what the core accepts."""
+    classes = definitions(release.source / "python/distkv/_settings.py", name)
+    old = {ast.unparse(field.target) for node in classes for field in node.body if isinstance(field, ast.AnnAssign)}
+    assert "tls_dir" in old
+    assert old - inspect.get_annotations(getattr(_settings, name)).keys() == set()

@@ -57,7 +57,7 @@ def test_old_clients_lose_nothing(release: Release, tmp_path: Path) -> None:
             rows = map(json.loads, cluster.cli(binary, "scan", "--json").splitlines())
             assert {row["key"]: (row["value"], row["revision"]) for row in rows} == expected
 
-        # The release's batches and scans name only the partitions that the cluster was created with.
+        # The first release's batches and scans name only the partitions that the cluster was created with.
         loaded = "".join(f"loaded/{index:04}\t{index}\n" for index in range(500))
         (tmp_path / "input.tsv").write_text(loaded)
         cluster.cli(release.binary, "load", str(tmp_path / "input.tsv"), "--format=tsv")

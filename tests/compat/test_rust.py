@@ -12,7 +12,7 @@ from processes import BUILD_TIMEOUT, require, run
 CARGO_BUILD = """
 . scripts/env.sh
 [ ! -e dist/counts.profdata ] || export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-use=$PWD/dist/counts.profdata"
-cargo build --release --locked -p distkv-standalone -p distkv-c --message-format=json-render-diagnostics
+cargo build --release --locked -p distkv-standalone --message-format=json-render-diagnostics
 """
 
 

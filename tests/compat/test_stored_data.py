@@ -8,7 +8,7 @@ from pathlib import Path
 
 import distkv
 import pytest
-from builds import NEW_BINARY, Release
+from builds import NEW_BINARY, Release, since
 from nodes import Cluster
 from processes import run
 
@@ -74,8 +74,13 @@ def test_dump_file_loads(release: Release, file_format: str, tmp_path: Path) -> 
     with Cluster(tmp_path / "old", 1) as cluster:
         cluster.bootstrap(release.binary)
         write_data(cluster, release.binary, 0, expected)
+        if has_ttls := release.commit in since("e09bf78"):
+            cluster.cli(release.binary, "ttl", "large", "--set=3600")
         cluster.cli(release.binary, "dump", tmp_path / "dump", "--format", file_format)
     with Cluster(tmp_path / "new", 1) as cluster:
         cluster.bootstrap(NEW_BINARY)
         cluster.cli(NEW_BINARY, "load", tmp_path / "dump", "--format", file_format)
         assert_contents(cluster, expected)
+        if has_ttls:
+            with distkv.connect(cluster.endpoints, timeout=60) as client:
+                assert client.ttl("large").remaining == pytest.approx(3600, abs=600)
