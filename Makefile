@@ -165,6 +165,8 @@ test-packages: package ## install the packages, and HEAD with pip and cargo, out
 client-only: ## build the C and UniFFI libraries without RocksDB into dist/client-only: TARGET=rust-triple
 	export ROCKSDB_LIB_DIR=unused; $(ENV) cargo build --release --locked -p distkv-c -p distkv-uniffi --no-default-features \
 		--features client-only --target $(or $(TARGET),host-tuple) --target-dir dist/client-only
+	@# A program that links the library loads it by its soname.
+	@find dist/client-only/*/release -maxdepth 1 -name libdistkv.so -printf '%h\n' | xargs -I{} ln -sfn libdistkv.so {}/$(SONAME)
 
 check-targets: ## type-check the client-only libraries for macOS, iOS, Android and Linux on aarch64
 	scripts/check-targets.sh
