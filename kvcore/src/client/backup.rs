@@ -116,11 +116,11 @@ impl Client {
                 .await
             {
                 Ok(reply) => return reply.try_into(),
-                Err(error) => error,
+                Err(error) => self.way.failed(None, error),
             };
             match error.kind() {
                 Kind::Conflict => conflicts += 1,
-                Kind::Unavailable | Kind::Timeout | Kind::Overloaded | Kind::WrongCluster => {}
+                Kind::Unavailable | Kind::Timeout | Kind::Overloaded => {}
                 Kind::Unsupported => {
                     return Err(Error::new(
                         Kind::Unsupported,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
 use tokio::time::Instant;
 
 use super::background::Background;
@@ -192,9 +192,9 @@ impl Client {
                 Way::Here(peer) => peer.clone(),
                 Way::Routed(router) => router.anybody(),
             };
-            peer.call(question.clone(), left)
+            peer.call(question.clone(), left).map_err(|error| self.way.failed(None, error))
         });
-        asked.await.map_err(|error| self.way.explain(error))
+        asked.await
     }
 
     /// As [`ask`](Client::ask), for a request that older versions do not know: tries other nodes after such a one.
@@ -394,29 +394,16 @@ impl Client {
             (Way::Routed(router), None) => router.anybody(),
         };
         // Mapped, because an async block would hold the call twice.
-        peer.call(request::Body::Execute(execute), timeout).map(move |answer| {
-            if let Way::Routed(router) = &self.way {
-                match &answer {
-                    Ok(reply::Body::Executed(executed)) => router.heard(partition, executed),
-                    Ok(_) => {}
-                    Err(error) if elsewhere(error.kind()) && !error.is_blocked() => {
-                        router.failed(partition)
-                    }
-                    Err(_) => {}
+        peer.call(request::Body::Execute(execute), timeout).map(move |answer| match answer {
+            Ok(reply::Body::Executed(executed)) => {
+                if let Way::Routed(router) = &self.way {
+                    router.heard(partition, &executed);
                 }
+                self.layout.learn(executed.leaves.iter().copied());
+                Ok(executed)
             }
-            match answer {
-                Ok(reply::Body::Executed(executed)) => {
-                    self.layout.learn(executed.leaves.iter().copied());
-                    Ok(executed)
-                }
-                Ok(_) => Err(unexpected()),
-                // Somebody else has a member's address now; the other members are ours.
-                Err(error) if error.kind() == Kind::WrongCluster => {
-                    Err(error.into_kind(Kind::Unavailable))
-                }
-                Err(error) => Err(self.way.explain(error)),
-            }
+            Ok(_) => Err(unexpected()),
+            Err(error) => Err(self.way.failed(partition, error)),
         })
     }
 }
@@ -430,11 +417,6 @@ fn to_send(partition: Option<PartitionId>, command: Command) -> message::Execute
         batch.partition = partition.0.into();
     }
     execute
-}
-
-/// Whether somebody else may have to be asked: what the partition itself has answered comes from its leader.
-pub(super) fn elsewhere(kind: Kind) -> bool {
-    matches!(kind, Kind::Unavailable | Kind::Timeout | Kind::Closed | Kind::WrongCluster)
 }
 
 /// The new revision of a key that was put.

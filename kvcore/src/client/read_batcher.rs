@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::operations::{Client, elsewhere, unexpected};
+use super::operations::{Client, unexpected};
 use super::read_window::Window;
 use super::retry::{self, ATTEMPT, LEAST, LONGEST};
 use super::router::Router;
 use super::waiter::{Answer, Sending};
-use super::way::Way;
+use super::way::{Way, elsewhere};
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed, read_result, reply};
 use crate::types::{Copier, Error, Freshness, Kind, NodeId, PartitionId, Result, Room, limits};

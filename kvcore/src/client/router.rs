@@ -27,6 +27,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 const COMPARE: Duration = Duration::from_secs(1);
 /// The same once a majority of the endpoints agrees.
 const COMPARE_REST: Duration = Duration::from_millis(100);
+/// For how long only another cluster must answer before calls fail with `WrongCluster`.
+const REPLACED: Duration = Duration::from_secs(2);
 
 /// The picture. Cheap to clone; all clones are the same.
 #[derive(Clone)]
@@ -39,8 +41,22 @@ struct Inner {
     layout: KnownLayout,
     /// Why no node runs, if this process knows.
     outage: RwLock<Option<Error>>,
+    foreign: RwLock<Option<Foreign>>,
     refreshing: AtomicBool,
     turn: AtomicUsize,
+}
+
+/// Consecutive refreshes in which only another cluster has answered.
+struct Foreign {
+    first: Instant,
+    last: Instant,
+    refusal: Error,
+}
+
+impl Foreign {
+    fn is_recent(&self) -> bool {
+        self.last.elapsed() < REPLACED + REFRESH
+    }
 }
 
 #[derive(Default)]
@@ -65,6 +81,7 @@ impl Router {
             picture: RwLock::default(),
             layout: KnownLayout::default(),
             outage: RwLock::default(),
+            foreign: RwLock::default(),
             refreshing: AtomicBool::new(false),
             turn: AtomicUsize::new(0),
         };
@@ -94,6 +111,7 @@ impl Router {
     /// Replaces the endpoints with the new address of a node that has restarted.
     pub fn redirect(&self, node: NodeId, address: &str) {
         *self.0.outage.write() = None;
+        *self.0.foreign.write() = None;
         *self.0.endpoints.write() = vec![address.to_owned()];
         self.0.pool.set_address(node, address);
         self.0.pool.disconnect(node);
@@ -105,14 +123,32 @@ impl Router {
         *self.0.outage.write() = Some(cause);
     }
 
-    /// Replaces `Unavailable` with the known cause of the outage.
+    /// Replaces the failure to reach one node with the cause of the outage, if that is known.
     pub(super) fn explain(&self, error: Error) -> Error {
-        match &*self.0.outage.read() {
-            Some(cause) if error.kind() == Kind::Unavailable && !error.is_blocked() => {
-                cause.again()
+        if !matches!(error.kind(), Kind::Unavailable | Kind::WrongCluster) || error.is_blocked() {
+            return error;
+        }
+        if let Some(cause) = &*self.0.outage.read() {
+            return cause.again();
+        }
+        match &*self.0.foreign.read() {
+            Some(seen)
+                if seen.last - seen.first >= REPLACED && seen.is_recent() && !self.is_linked() =>
+            {
+                Error::new(
+                    Kind::WrongCluster,
+                    "only another cluster answers, as after a restore; connect again to use it",
+                )
+                .because(seen.refusal.again())
             }
+            // Another cluster may have just this address.
+            _ if error.kind() == Kind::WrongCluster => error.into_kind(Kind::Unavailable),
             _ => error,
         }
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        !self.0.pool.linked().borrow().is_empty()
     }
 
     /// The cluster that was found.
@@ -276,9 +312,15 @@ impl Router {
             });
             match taken {
                 Ok(()) => return Ok(()),
+                Err(_) if last.kind() == Kind::WrongCluster => {}
                 Err(error) => last = error,
             }
         }
+        let replaced = last.kind() == Kind::WrongCluster && !self.is_linked();
+        let mut foreign = self.0.foreign.write();
+        let now = Instant::now();
+        let first = foreign.take().filter(Foreign::is_recent).map_or(now, |seen| seen.first);
+        *foreign = replaced.then(|| Foreign { first, last: now, refusal: last.again() });
         Err(last)
     }
 
@@ -330,6 +372,7 @@ impl Router {
                 .with("cluster", cluster)
                 .with("expected", picture.cluster));
         }
+        *self.0.foreign.write() = None;
         if routes.epoch < picture.epoch {
             return Err(Error::new(
                 Kind::Unavailable,
@@ -401,6 +444,7 @@ mod tests {
             picture: RwLock::default(),
             layout: KnownLayout::default(),
             outage: RwLock::default(),
+            foreign: RwLock::default(),
             refreshing: AtomicBool::new(true),
             turn: AtomicUsize::new(0),
         }))

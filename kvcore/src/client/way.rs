@@ -2,7 +2,7 @@
 
 use super::router::Router;
 use crate::rpc::Peer;
-use crate::types::Error;
+use crate::types::{Error, Kind, PartitionId};
 
 /// How a client reaches the cluster.
 #[derive(Clone)]
@@ -14,11 +14,29 @@ pub enum Way {
 }
 
 impl Way {
-    /// See [`Router::explain`].
-    pub(super) fn explain(&self, error: Error) -> Error {
+    /// Updates the routes after a failed attempt, and returns the error to report.
+    pub(super) fn failed(&self, partition: Option<PartitionId>, error: Error) -> Error {
         match self {
+            // The node has forwarded the call to an address that another cluster has taken.
+            Way::Here(_) if error.kind() == Kind::WrongCluster => {
+                error.into_kind(Kind::Unavailable)
+            }
             Way::Here(_) => error,
-            Way::Routed(router) => router.explain(error),
+            Way::Routed(router) => {
+                // A call that any node can answer needs no new routes while there is a link.
+                if elsewhere(error.kind())
+                    && !error.is_blocked()
+                    && (partition.is_some() || !router.is_linked())
+                {
+                    router.failed(partition);
+                }
+                router.explain(error)
+            }
         }
     }
+}
+
+/// Whether another node may have to be asked. All other errors come from the partition's leader.
+pub(super) fn elsewhere(kind: Kind) -> bool {
+    matches!(kind, Kind::Unavailable | Kind::Timeout | Kind::Closed | Kind::WrongCluster)
 }

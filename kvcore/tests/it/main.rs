@@ -21,6 +21,7 @@ mod once;
 mod plain;
 mod protocol;
 mod read_batches;
+mod replacement;
 mod replica_ids;
 mod replicas;
 mod secure;

@@ -115,3 +115,29 @@ async fn a_node_without_an_address_is_unavailable() {
     assert_eq!(kind(&a.pool.node(NodeId(5)), "x", SOON).await, Kind::Unavailable);
     assert_eq!(kind(&a.pool.address_peer("nowhere"), "x", SOON).await, Kind::InvalidArgument);
 }
+
+#[tokio::test]
+async fn a_client_gets_no_link_to_a_node_that_has_no_cluster_yet() {
+    let script = Arc::new(Script::default());
+    let node = process(2, 0, Some(script.clone())).await;
+    let (bound, fresh) = (process(0, 8, None).await, process(0, 0, None).await);
+    for client in [&bound, &fresh] {
+        assert_eq!(
+            kind(&client.pool.address_peer(&node.address), "x", SOON).await,
+            Kind::Unavailable
+        );
+        // An older node would answer the handshake.
+        let hello = identity(2, 0, "").hello(false, 0);
+        assert!(client.pool.0.admit(hello, Origin::LOCAL).is_err());
+        client.clock.0.store(100_000, Ordering::SeqCst);
+    }
+    // An older client would accept the answer.
+    assert!(node.pool.0.admit(identity(0, 8, "").hello(false, 0), Origin::LOCAL).is_err());
+    assert_eq!(fresh.pool.probe(&node.address).await.unwrap().cluster, None);
+
+    node.pool.set_cluster(ClusterId(9));
+    assert_eq!(kind(&bound.pool.address_peer(&node.address), "x", SOON).await, Kind::WrongCluster);
+    assert!(script.arrived().is_empty());
+    propose(&fresh.pool.address_peer(&node.address), "x", SOON).await.unwrap();
+    assert_eq!(fresh.pool.cluster(), Some(ClusterId(9)));
+}

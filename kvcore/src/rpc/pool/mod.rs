@@ -353,10 +353,21 @@ impl Inner {
         handler.authenticate(Err(refusal), origin.ip)
     }
 
-    /// Judges a hello. A client without a cluster takes the first that it meets for its own.
+    /// Checks a hello. A client without a cluster adopts the first that it meets.
     fn admit(&self, hello: Hello, origin: Origin) -> Result<Admitted> {
         let mut identity = self.identity.lock();
         let caller = identity.admit(hello.clone(), self.seam.clock.wall_ms())?;
+        // A client's link is never checked again, so the node must already have its cluster. Both sides enforce
+        // that, because the other may be an older version.
+        let unjoined = match (identity.node, caller.node) {
+            (Some(_), None) => identity.cluster.is_none() && !hello.probe,
+            (None, Some(_)) => caller.cluster.is_none(),
+            _ => false,
+        };
+        if unjoined {
+            let cause = "the node is not serving: it is still starting; retry later";
+            return Err(Error::new(Kind::Unavailable, cause));
+        }
         if identity.node.is_none() && identity.cluster.is_none() {
             identity.cluster = caller.cluster;
         }
