@@ -1,17 +1,18 @@
 //! A thin client's routing table: partition leaders and node addresses.
 //!
 //! The table may be stale. Any node forwards requests, so a stale route costs a hop but never gives
-//! a wrong result. The table is refreshed after a failure, and when a response carries a newer
-//! epoch.
+//! a wrong result. The table is refreshed after a failure, when a response carries a newer
+//! epoch, when a link is lost, and periodically.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::RwLock;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::layout::KnownLayout;
@@ -27,6 +28,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 const COMPARE: Duration = Duration::from_secs(1);
 /// The same once a majority of the endpoints agrees.
 const COMPARE_REST: Duration = Duration::from_millis(100);
+/// How often a client asks for the members.
+const PERIOD: Duration = Duration::from_secs(30);
 /// For how long only another cluster must answer before calls fail with `WrongCluster`.
 const REPLACED: Duration = Duration::from_secs(2);
 
@@ -105,6 +108,8 @@ impl Router {
             .with("endpoints", router.0.endpoints.read().join(","))
             .because(error)
         })?;
+        let pool = &router.0.pool;
+        pool.spawn(follow_members(Arc::downgrade(&router.0), pool.linked()))?;
         Ok(router)
     }
 
@@ -409,6 +414,25 @@ impl Router {
                 .collect(),
         };
         Ok(())
+    }
+}
+
+/// Keeps the members up to date without calls, so that an idle client survives the replacement of all nodes.
+async fn follow_members(router: Weak<Inner>, mut linked: watch::Receiver<BTreeSet<NodeId>>) {
+    let mut before = linked.borrow().clone();
+    loop {
+        let lost =
+            linked.wait_for(|now| !std::mem::replace(&mut before, now.clone()).is_subset(now));
+        drop(tokio::time::timeout(PERIOD, lost).await);
+        let Some(router) = router.upgrade().map(Router) else { return };
+        // A refresh dials every member, so an open link is tried first.
+        if router.is_linked() {
+            let answer = router.anybody().call(message::Route {}.into(), REFRESH).await;
+            if answer.and_then(|reply| router.take(reply.try_into()?)).is_ok() {
+                continue;
+            }
+        }
+        router.refresh();
     }
 }
 

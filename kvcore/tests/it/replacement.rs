@@ -1,8 +1,9 @@
 //! Thin clients whose nodes, or whose whole cluster, are replaced.
 
-use kvcore::api::{Kind, WatchOptions};
+use kvcore::api::{Kind, Node, NodeConfig, WatchOptions};
 
-use crate::cluster::{Cluster, PATIENCE, get, put};
+use crate::cluster::{Cluster, PATIENCE, eventually, get, put};
+use crate::secure::long;
 use crate::watches::{open, thin};
 
 #[test]
@@ -19,4 +20,24 @@ fn calls_and_watches_fail_with_the_cause_when_another_cluster_has_the_address() 
     assert_eq!(client.members().wait().unwrap_err().kind(), Kind::WrongCluster);
     assert_eq!(get(&thin(&cluster), "key").unwrap(), None);
     cluster.close();
+}
+
+#[test]
+fn an_idle_client_follows_the_replacement_of_all_nodes() {
+    let mut cluster = Cluster::start(2, 1, false);
+    let client = thin(&cluster);
+    put(&client, "key", "value").unwrap();
+    let join = vec![cluster.node(0).address()];
+    let added = Node::start(NodeConfig { join, ..NodeConfig::default() }).wait().unwrap();
+    let admin = added.client().unwrap();
+    for old in 0..2 {
+        eventually("the leave is accepted", || {
+            admin.leave(cluster.node(old).id(), long()).wait().is_ok()
+        });
+        let departed = cluster.node(old).departed();
+        eventually("the node has left", || departed.is_ready());
+        cluster.stop(old);
+    }
+    assert_eq!(get(&client, "key").unwrap().unwrap(), "value");
+    added.close().unwrap();
 }

@@ -147,6 +147,14 @@ impl Pool {
         self.0.spawn_until_closed(http::serve(listener, node))
     }
 
+    /// Runs a task until the pool is closed or dropped.
+    ///
+    /// # Errors
+    /// `Closed` after [`Pool::close`].
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Result<()> {
+        self.0.spawn_until_closed(task)
+    }
+
     /// Says which cluster this process belongs to from now on, after joining or founding it. Links
     /// to processes of another one are closed, and so are those to nodes without one: they are to
     /// introduce themselves again.
