@@ -27,6 +27,8 @@ use crate::types::{Error, Kind, Result};
 
 /// When so many full tables wait, nothing more is written.
 const WAITING: usize = 2;
+/// Waiting tables are merged while they are below this fraction of a full one.
+const MERGED: usize = 64;
 /// How long the thread waits before it tries again what the engine below has refused.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long who wants everything handed down waits for the disk to catch up.
@@ -67,6 +69,17 @@ impl Tables {
             let next = self.cache.take_table();
             let full = std::mem::replace(&mut self.newest, next).freeze();
             self.full.push(Arc::new(full));
+        }
+    }
+
+    /// Merges small waiting tables of similar size into the newest, so that their number does not grow with that of views.
+    /// The oldest is left alone, because it may be being flushed.
+    fn merge_small(&mut self, table_bytes: usize) {
+        while let [_, .., last] = self.full.as_slice()
+            && last.weight() <= (2 * self.newest.weight()).min(table_bytes / MERGED)
+        {
+            self.newest.add_older(last);
+            self.full.pop();
         }
     }
 
@@ -286,15 +299,16 @@ impl<E: Engine> Engine for BufferedEngine<E> {
     fn view(&self) -> Result<Arc<dyn View>> {
         let mut tables = self.shared.tables.write();
         let below = self.shared.engine.view()?;
+        tables.merge_small(self.shared.table_bytes);
         tables.turn();
-        let full = tables.full.clone();
+        let waiting: Vec<_> = tables.full.iter().rev().cloned().collect();
         drop(tables);
-        if !full.is_empty() {
-            // The fewer there are, the less has a view to look through.
-            self.call();
+        if waiting.is_empty() {
+            return Ok(below);
         }
-        let cover = |below, changes| Arc::new(Covered { changes, below }) as Arc<dyn View>;
-        Ok(full.into_iter().fold(below, cover))
+        // A flush leaves later views fewer tables to merge.
+        self.call();
+        Ok(Arc::new(Covered { tables: waiting, below }))
     }
 
     fn stored_view(&self) -> Result<Arc<dyn View>> {

@@ -216,7 +216,7 @@ fn a_cached_page_includes_a_small_table_and_gives_up_on_a_large_one() {
         changes.set(Family::Data, b"c", Some(b"above"));
         (0..unrelated).for_each(|key| changes.set(Family::Data, &key.to_be_bytes(), None));
         let view = Covered {
-            changes: Arc::new(changes.freeze()),
+            tables: vec![Arc::new(changes.freeze())],
             below: Arc::new(Cached(below.view().unwrap())),
         };
         let page = view.page_cached(
@@ -229,4 +229,66 @@ fn a_cached_page_includes_a_small_table_and_gives_up_on_a_large_one() {
     };
     assert_eq!(keys(0).unwrap(), ["b", "c"]);
     assert_eq!(keys(10_000), None);
+}
+
+/// The flush thread is stopped, so every view leaves a table waiting.
+#[test]
+fn views_between_writes_stay_correct_and_leave_few_tables() {
+    let mut engine = without_flush_thread();
+    Arc::get_mut(&mut engine.shared).unwrap().table_bytes = 1 << 20;
+    let (model, mut views) = (MemoryEngine::new(usize::MAX), Vec::new());
+    for step in 0..500_u32 {
+        let mut batch = put((step * 7 % 97).to_be_bytes(), step.to_be_bytes());
+        batch.delete(Family::Data, (step * 11 % 89).to_be_bytes());
+        batch.put(Family::Meta, b"step", step.to_be_bytes());
+        engine.write(&batch).unwrap();
+        model.write(&batch).unwrap();
+        if step == 100 || step == 499 {
+            engine.flush().unwrap();
+        }
+        views.push([engine.view().unwrap(), model.view().unwrap()]);
+        assert!(engine.shared.tables.read().full.len() < 12);
+    }
+    for views in views {
+        let [seen, expected] = views.map(|view| {
+            let pages = [(false, 5), (true, 5), (false, 99), (true, 99)].map(|(reverse, items)| {
+                let page =
+                    view.page(Family::Data, vec![]..vec![1], reverse, Measure::of(items, 9999));
+                page.map(|page| (page.items, page.more)).unwrap()
+            });
+            (pages, view.get(Family::Meta, b"step").unwrap())
+        });
+        assert_eq!(seen, expected);
+    }
+}
+
+#[test]
+fn a_page_reads_the_engine_twice_at_most_however_many_tables_wait() {
+    struct Counted(Arc<dyn View>, AtomicU32);
+    impl View for Counted {
+        fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
+            self.0.get(family, key)
+        }
+
+        fn page(
+            &self,
+            family: Family,
+            range: Range<Vec<u8>>,
+            reverse: bool,
+            measure: Measure,
+        ) -> Result<crate::engine::Page> {
+            assert!(self.1.fetch_add(1, Ordering::Relaxed) < 2);
+            self.0.page(family, range, reverse, measure)
+        }
+    }
+    let engine = MemoryEngine::new(usize::MAX);
+    (0..100).for_each(|key| engine.write(&put([key], "")).unwrap());
+    let tables = (100..200).map(|key| {
+        let mut table = Memtable::default();
+        table.apply(&put([key], ""));
+        Arc::new(table.freeze())
+    });
+    let below = Arc::new(Counted(engine.view().unwrap(), AtomicU32::new(0)));
+    let view = Covered { tables: tables.collect(), below };
+    assert_eq!(view.scan(Family::Data, vec![]..vec![255], false, 3, 999).unwrap().len(), 3);
 }

@@ -144,6 +144,18 @@ impl Memtable {
         }
     }
 
+    /// Adds the changes of an older table, except to keys that this one has.
+    pub(super) fn add_older(&mut self, older: &Frozen) {
+        for family in [Family::Data, Family::Meta] {
+            for entry in older.index.of(family) {
+                let key = entry.key(&older.bytes);
+                if self.get(family, key).is_none() {
+                    self.set(family, key, entry.value(&older.bytes));
+                }
+            }
+        }
+    }
+
     /// What is known of a key: its value, or that it has none. Nothing if it was not changed lately.
     pub(super) fn get(&self, family: Family, key: &[u8]) -> Option<Option<&[u8]>> {
         self.index.find(&self.bytes, family, key).map(|entry| entry.value(&self.bytes))

@@ -5,24 +5,29 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use itertools::Itertools;
 
 use super::memtable::Frozen;
 use super::page::Filling;
 use super::{Family, Item, Measure, Page, View};
 use crate::types::{Error, Result};
 
-/// A table with more changes takes too long to sort and skip on an async thread.
+/// More changes take too long to sort and skip on an async thread.
 const FEW_CHANGES: usize = 512;
 
-/// A table of changes, and what lies below it.
+/// A key, and its value unless it was deleted.
+type Change<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Tables of changes over a view of the engine.
 pub(super) struct Covered {
-    pub(super) changes: Arc<Frozen>,
+    /// The newest first.
+    pub(super) tables: Vec<Arc<Frozen>>,
     pub(super) below: Arc<dyn View>,
 }
 
 impl View for Covered {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
-        match self.changes.get(family, key) {
+        match self.tables.iter().find_map(|table| table.get(family, key)) {
             Some(value) => Ok(value.map(Bytes::copy_from_slice)),
             None => self.below.get(family, key),
         }
@@ -47,7 +52,7 @@ impl View for Covered {
         reverse: bool,
         measure: Measure,
     ) -> Result<Option<Page>> {
-        if self.changes.len() > FEW_CHANGES {
+        if self.tables.iter().map(|table| table.len()).sum::<usize>() > FEW_CHANGES {
             return Ok(None);
         }
         let below = |range| self.below.page_cached(family, range, reverse, measure);
@@ -65,7 +70,7 @@ impl Covered {
         measure: Measure,
         read_below: impl Fn(Range<Vec<u8>>) -> Result<Option<Page>>,
     ) -> Result<Option<Page>> {
-        if self.changes.range(family, &range).next().is_none() {
+        if self.tables.iter().all(|table| table.range(family, &range).next().is_none()) {
             return read_below(range);
         }
         let mut page = Filling::new(measure);
@@ -83,9 +88,11 @@ impl Covered {
                 }
                 None => (range, None),
             };
-            let changes = self.changes.range(family, &stretch);
+            let changes = self.tables.iter().map(|table| table.range(family, &stretch));
             let full = match reverse {
-                true => merge(&mut page, changes.rev(), below.items, Ordering::reverse),
+                true => {
+                    merge(&mut page, changes.map(Iterator::rev), below.items, Ordering::reverse)
+                }
                 false => merge(&mut page, changes, below.items, |order| order),
             };
             rest = next.filter(|_| !full);
@@ -94,14 +101,20 @@ impl Covered {
     }
 }
 
-/// Puts onto a page what changes make of the pairs below them. Both come in the order that `turn` makes of that of their
-/// keys. Says whether the page is full.
+/// Fills a page with the pairs below as the tables change them, and returns whether it is full. All are sorted by the
+/// key order as mapped by `turn`. The first table that has a key decides.
 fn merge<'a>(
     page: &mut Filling,
-    changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    tables: impl Iterator<Item = impl Iterator<Item = Change<'a>>>,
     below: Vec<Item>,
     turn: impl Fn(Ordering) -> Ordering,
 ) -> bool {
+    let changes = tables
+        .enumerate()
+        .map(|(age, table)| table.map(move |(key, value)| (key, age, value)))
+        .kmerge_by(|one, other| turn(one.0.cmp(other.0)).then(one.1.cmp(&other.1)).is_lt())
+        .map(|(key, _, value)| (key, value))
+        .dedup_by(|one, other| one.0 == other.0);
     let (mut changes, mut below) = (changes.peekable(), below.into_iter().peekable());
     loop {
         let order = match (changes.peek(), below.peek()) {

@@ -17,7 +17,7 @@ use crate::types::{Error, Result};
 pub fn overlaid(below: Arc<dyn View>, batch: &Batch) -> Arc<dyn View> {
     let mut changes = Memtable::default();
     changes.apply(batch);
-    Arc::new(Covered { changes: Arc::new(changes.freeze()), below })
+    Arc::new(Covered { tables: vec![Arc::new(changes.freeze())], below })
 }
 
 /// An engine over a view. It supports reads, views and batches without range deletes.
@@ -45,14 +45,12 @@ impl Tables {
         if self.newest.is_empty() {
             return;
         }
-        let mut newer = std::mem::take(&mut self.newest).freeze();
-        while let Some(older) = self.frozen.pop_if(|older| older.weight() <= 2 * newer.weight()) {
-            let (mut both, mut merged) = (Batch::new(), Memtable::default());
-            older.operations().chain(newer.operations()).for_each(|operation| both.add(operation));
-            merged.apply(&both);
-            newer = merged.freeze();
+        while let Some(older) =
+            self.frozen.pop_if(|older| older.weight() <= 2 * self.newest.weight())
+        {
+            self.newest.add_older(&older);
         }
-        self.frozen.push(Arc::new(newer));
+        self.frozen.push(Arc::new(std::mem::take(&mut self.newest).freeze()));
     }
 }
 
@@ -95,8 +93,8 @@ impl Engine for ScratchEngine {
     fn view(&self) -> Result<Arc<dyn View>> {
         let mut tables = self.tables.lock();
         tables.freeze();
-        let cover = |below, changes| Arc::new(Covered { changes, below }) as Arc<dyn View>;
-        Ok(tables.frozen.iter().cloned().fold(self.below.clone(), cover))
+        let tables = tables.frozen.iter().rev().cloned().collect();
+        Ok(Arc::new(Covered { tables, below: self.below.clone() }))
     }
 
     fn flush(&self) -> Result<()> {
