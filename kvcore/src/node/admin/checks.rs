@@ -77,7 +77,7 @@ pub(crate) async fn check(core: &Core, without: Option<NodeId>) -> Result<Vec<St
         };
         problems.push(format!("node {} at {} {problem}", member.node, member.address));
     }
-    if !metadata_voters::choose(&state, &voting).is_subset(&current) {
+    if !metadata_voters::expected(&state, &voting).is_subset(&current) {
         problems.push("a metadata voter is not up to date".into());
     }
     problems.extend(list("under-replicated partitions", under_replicated(&state)));

@@ -107,7 +107,7 @@ impl Readiness {
     async fn has_share(&self) -> Result<bool> {
         let (core, state) = (&self.core, self.core.state());
         let metadata = core.metadata.group();
-        let chosen = metadata_voters::choose(&state, &metadata.voters().voters);
+        let chosen = metadata_voters::expected(&state, &metadata.voters().voters);
         let concerned = self.expected.is_some() || chosen.contains(&metadata.tag().replica);
         let votes = |id| core.host.replica(id).is_some_and(|replica| replica.group().votes());
         let placed = state

@@ -1,7 +1,9 @@
-//! Chooses up to five members as voters of the metadata group. All others are learners, so they
-//! have the cluster metadata and can replace a voter that dies or leaves.
+//! Chooses up to five members as voters of the metadata group, spread across zones. All others are
+//! learners, so they have the cluster metadata and can replace a voter that dies or leaves.
 
 use std::collections::BTreeSet;
+
+use itertools::Itertools;
 
 use crate::metadata::{Member, State};
 use crate::node::context::Core;
@@ -19,9 +21,39 @@ fn count(living: usize, dead: usize) -> usize {
     }
 }
 
-/// The metadata replicas that should vote: of the members that stay those that do and then the oldest others, and the
-/// dead only if there are too few.
+/// The metadata replicas that should vote. Three instead of five, if only that survives the loss of any zone.
 pub(crate) fn choose(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
+    let (mut candidates, count) = candidates(state, voting);
+    let mut chosen = Vec::new();
+    while chosen.len() < count
+        && let Some(next) =
+            candidates.iter().position_min_by_key(|it| (it.dead, in_zone(&chosen, it)))
+    {
+        chosen.push(candidates.remove(next));
+    }
+    let survives =
+        |voters: &[&Member]| voters.iter().all(|it| 2 * in_zone(voters, it) < voters.len());
+    if !survives(&chosen) && chosen.get(..3).is_some_and(survives) {
+        chosen.truncate(3);
+    }
+    chosen.iter().map(|member| member.metadata).collect()
+}
+
+/// How many of the voters are in a member's zone. Members without a zone share none.
+fn in_zone(voters: &[&Member], member: &Member) -> usize {
+    voters.iter().filter(|voter| voter.zone.is_some() && voter.zone == member.zone).count()
+}
+
+/// The voters that health checks wait for. They accept a set that is wrong only in its zones, because a leader of an
+/// older version never corrects that, and a rolling upgrade would stall.
+pub(crate) fn expected(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
+    let (candidates, count) = candidates(state, voting);
+    let first: BTreeSet<_> = candidates.iter().take(count).map(|member| member.metadata).collect();
+    if first == *voting { first } else { choose(state, voting) }
+}
+
+/// The members that may vote, and how many should. Current voters come first, then the oldest others, then the dead.
+fn candidates<'a>(state: &'a State, voting: &BTreeSet<ReplicaId>) -> (Vec<&'a Member>, usize) {
     let votes = |member: &Member| voting.contains(&member.metadata);
     let staying = state.members.values().filter(|member| !member.leaving);
     // One that is dead and has never voted can not begin to.
@@ -30,7 +62,7 @@ pub(crate) fn choose(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<Re
     let dead = members.iter().filter(|member| member.dead).count();
     let count = count(members.len() - dead, dead);
     members.sort_by_key(|member| (member.dead, !votes(member), member.metadata));
-    members.into_iter().take(count).map(|member| member.metadata).collect()
+    (members, count)
 }
 
 /// Takes one step towards a metadata group of the right members, where that is led.

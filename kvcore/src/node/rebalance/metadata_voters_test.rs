@@ -81,8 +81,8 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Who is to vote of members 1 and up, of which these are dead and those vote now.
-fn chosen(members: u64, dead: &[u64], voting: &[u64]) -> Vec<u64> {
+/// A cluster with members 1 and up.
+fn state_of(members: u64, dead: &[u64]) -> State {
     let mut state = State::default();
     for node in 1..=members {
         let member = Member {
@@ -96,8 +96,37 @@ fn chosen(members: u64, dead: &[u64], voting: &[u64]) -> Vec<u64> {
         };
         state.members.insert(member.node, member);
     }
+    state
+}
+
+fn chosen(members: u64, dead: &[u64], voting: &[u64]) -> Vec<u64> {
     let voting = voting.iter().copied().map(ReplicaId).collect();
-    choose(&state, &voting).into_iter().map(|replica| replica.0).collect()
+    choose(&state_of(members, dead), &voting).into_iter().map(|replica| replica.0).collect()
+}
+
+#[test]
+fn the_voters_survive_the_loss_of_any_of_three_zones_in_every_join_order() {
+    let layouts = (3..=7)
+        .flat_map(|nodes| vec![["a", "b", "c"]; nodes].into_iter().multi_cartesian_product());
+    for zones in layouts {
+        let mut state = state_of(zones.len() as u64, &[]);
+        let before = choose(&state, &BTreeSet::new());
+        state
+            .members
+            .values_mut()
+            .zip(&zones)
+            .for_each(|(member, zone)| member.zone = Some((*zone).into()));
+        let voters = choose(&state, &before);
+        if zones.iter().unique().count() == 3 {
+            let per_zone = voters.iter().counts_by(|voter| zones[voter.0 as usize - 1]);
+            assert!(per_zone.values().all(|count| 2 * count < voters.len()), "{zones:?}");
+        } else {
+            assert_eq!(voters.len(), before.len(), "{zones:?}");
+        }
+        assert_eq!(choose(&state, &voters), voters, "the choice is stable: {zones:?}");
+        assert_eq!(expected(&state, &voters), voters, "{zones:?}");
+        assert_eq!(expected(&state, &before), before, "under an older leader: {zones:?}");
+    }
 }
 
 #[test]
