@@ -159,7 +159,7 @@ pub(crate) async fn started(
             let led = core.metadata.group().has_working_leader()
                 && replicas.iter().all(|replica| replica.group().has_working_leader());
             if led || (resumed && Instant::now() >= grace) {
-                return Ok(());
+                return report_ignored_settings(core);
             }
         }
         if Instant::now() >= deadline {
@@ -170,4 +170,26 @@ pub(crate) async fn started(
         }
         tokio::time::sleep(LOOK).await;
     }
+}
+
+/// Warns about settings that differ from those with which the node joined.
+fn report_ignored_settings(core: &Core) -> Result<()> {
+    let state = core.state();
+    let Some(member) = state.members.get(&core.node) else { return Ok(()) };
+    let zone = |zone: &Option<String>| zone.clone().unwrap_or_default();
+    let weight = |milli: u32| (f64::from(milli) / 1000.0).to_string();
+    for (setting, configured, in_effect) in [
+        ("zone", zone(&core.config.zone), zone(&member.zone)),
+        ("weight", weight(core.config.weight_milli()?), weight(member.weight_milli)),
+    ] {
+        if configured != in_effect {
+            tracing::warn!(
+                setting,
+                configured,
+                in_effect,
+                "a changed setting is ignored; to apply it, have the node leave and join again with an empty data directory"
+            );
+        }
+    }
+    Ok(())
 }

@@ -71,3 +71,15 @@ fn health_prints_json_when_no_node_answers() {
     let printed: serde_json::Value = serde_json::from_str(&ran.stdout).unwrap();
     assert_eq!((ran.code, &printed["ok"]), (Some(1), &false.into()));
 }
+
+#[test]
+fn a_zone_or_weight_that_is_changed_at_a_restart_is_reported() {
+    let stage = Stage::new();
+    let mut node = stage.seat("node").with(&["--partitions=1", "--zone=a", "--weight=2"]);
+    node.start();
+    assert!(!node.stderr().contains("setting is ignored"), "{}", node.stderr());
+    node.ask_to_end("TERM");
+    node.set(&["--zone=b", "--weight=3"]);
+    node.start();
+    assert_eq!(node.stderr().matches("setting is ignored").count(), 2, "{}", node.stderr());
+}
