@@ -3,18 +3,17 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use clap::Args;
-use kvcore::api::{Error, Kind, Node, NodeOptions, Op, Result};
+use kvcore::api::{Kind, Node, NodeOptions, Op, Result};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::iterator::{Handle, Signals};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::args::{environment, path};
 use crate::config::Settings;
 use crate::output::report;
+use crate::signals::Listener;
 use crate::{logging, malloc};
 
 /// How often memory that has become free is given back to the system.
@@ -66,10 +65,8 @@ impl Serve {
 
         raise_descriptor_limit();
         let (tell, events) = sync_channel(4);
-        let ending = Ending::listen(tell.clone())?;
-        let served = serve(config, tell, &events);
-        ending.stop();
-        served.map(|()| ExitCode::SUCCESS)
+        let _signals = listen(tell.clone())?;
+        serve(config, tell, &events).map(|()| ExitCode::SUCCESS)
     }
 }
 
@@ -138,39 +135,19 @@ fn give_up(start: Op<Node>) -> Result<()> {
     }
 }
 
-/// The thread that hears signals.
-struct Ending {
-    signals: Handle,
-    thread: JoinHandle<()>,
-}
-
-impl Ending {
-    fn listen(tell: SyncSender<Event>) -> Result<Ending> {
-        let unable = |error: std::io::Error| {
-            Error::new(Kind::Internal, "cannot install signal handlers").because(error)
-        };
-        let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(unable)?;
-        let handle = signals.handle();
-        let hear = move || {
-            let mut asked = false;
-            for _ in signals.forever() {
-                if asked {
-                    // Everything acknowledged is on disk already: leaving at once loses nothing.
-                    signal_hook::low_level::exit(1);
-                }
-                asked = true;
-                drop(tell.try_send(Event::Asked));
-            }
-        };
-        let thread =
-            std::thread::Builder::new().name("signals".into()).spawn(hear).map_err(unable)?;
-        Ok(Ending { signals: handle, thread })
-    }
-
-    fn stop(self) {
-        self.signals.close();
-        if self.thread.join().is_err() {
-            tracing::error!("the signal handling thread panicked");
+/// Asks for a shutdown at the first SIGTERM or SIGINT, and exits at the second.
+fn listen(tell: SyncSender<Event>) -> Result<Listener> {
+    let mut asked = false;
+    Listener::start(&[SIGTERM, SIGINT, SIGHUP], move |signal| {
+        if signal.number == SIGHUP {
+            tracing::info!(
+                "ignoring SIGHUP: TLS files reload by themselves, and other settings need a restart"
+            );
+        } else if std::mem::replace(&mut asked, true) {
+            // Every acknowledged write is already on disk.
+            signal_hook::low_level::exit(1);
+        } else {
+            drop(tell.try_send(Event::Asked));
         }
-    }
+    })
 }

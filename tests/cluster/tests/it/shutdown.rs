@@ -131,3 +131,18 @@ fn a_node_that_still_looks_for_members_ends_when_asked() {
     assert!(exit.stdout.is_empty(), "it never was ready: {exit:?}");
     assert!(TcpListener::bind(&seat.address).is_ok(), "the port is free");
 }
+
+#[test]
+fn a_node_serves_on_after_sighup() {
+    let stage = Stage::new();
+    let mut node = stage.seat("node").with(&["--in-memory"]);
+    node.start();
+    let hangup =
+        std::process::Command::new("kill").args(["-HUP", &node.pid().to_string()]).status();
+    assert!(hangup.unwrap().success());
+    eventually(PATIENCE, "the signal to be logged", || {
+        node.stderr().find("SIGHUP").ok_or("not logged")
+    });
+    node.status().unwrap();
+    assert_eq!(node.ask_to_end("TERM").status.code(), Some(0));
+}
