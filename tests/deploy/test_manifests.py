@@ -129,3 +129,12 @@ def test_the_dockerfile_matches_the_workspace_and_manifest(examples, manifest):
     assert f"FROM rust:{workspace['package']['rust-version']}-" in dockerfile
     assert f"-p {package['name']} " in dockerfile
     assert f"USER {security['runAsUser']}:{security['runAsGroup']}\n" in dockerfile
+
+
+def test_the_cert_manager_example_names_the_advertised_hosts(examples, manifest):
+    manual = (examples / "../../docs/security.md").read_text()
+    certificate = yaml.safe_load(re.search(r"apiVersion: cert-manager[^`]*", manual)[0])["spec"]
+    pod = manifest["StatefulSet"]["spec"]["template"]["spec"]
+    [domain] = (variable["value"] for variable in pod["containers"][0]["env"] if variable["name"] == "DOMAIN")
+    assert "*." + domain.replace("$(NAMESPACE)", "default") in certificate["dnsNames"]
+    assert certificate["secretName"] == pod["volumes"][0]["secret"]["secretName"]
