@@ -103,6 +103,13 @@ groups:
           summary: "{{ $labels.instance }} refuses writes because its disk is full"
           description: Free space or enlarge the disk.
 
+      - alert: DistkvDiskStalled
+        expr: distkv_disk_stalled == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} completes no writes"
+          description: Check the disk. Stop no other node until it works.
+
       - alert: DistkvCertificateExpiring
         expr: distkv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -51,6 +51,8 @@ impl Departure {
 pub(super) struct Vitals {
     /// Whether its disk is full.
     pub(super) full: bool,
+    /// Whether its disk has stalled.
+    pub(super) stalled: bool,
     /// Replicas that run.
     pub(super) replicas: usize,
     /// Replicas that lead.
@@ -98,6 +100,7 @@ pub(super) struct Core {
     pub(super) vitals: Mutex<BTreeMap<NodeId, Vitals>>,
     /// How large each replica here was when it was last looked.
     pub(super) sizes: Mutex<BTreeMap<PartitionId, Measured>>,
+    pub(super) stalled: AtomicBool,
     /// Whether this node is about to end, and leads nothing more.
     pub(super) stopping: AtomicBool,
     /// When the access policy here was last known to be the latest.
@@ -122,6 +125,16 @@ impl Core {
     /// The newest map here.
     pub(super) fn state(&self) -> Arc<State> {
         self.metadata.state()
+    }
+
+    /// Whether the disk has stopped completing log writes.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stalled.load(Ordering::Relaxed)
+    }
+
+    /// The other members that report a stalled disk.
+    pub(super) fn stalled_peers(&self) -> BTreeSet<NodeId> {
+        self.vitals.lock().iter().filter(|(_, it)| it.stalled).map(|(node, _)| *node).collect()
     }
 
     /// The answer to an operation that was executed here.

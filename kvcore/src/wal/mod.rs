@@ -241,6 +241,11 @@ impl Wal {
         self.owner.shared.queue.pressure()
     }
 
+    /// How long writes have waited for the disk without progress. Waiting for space does not count.
+    pub fn stalled_for(&self) -> std::time::Duration {
+        if self.is_full() { Default::default() } else { self.owner.shared.queue.stalled_for() }
+    }
+
     /// Whether the disk had no room for another segment when the log last looked, which it does four
     /// times a second until there is. Nothing is refused then: what was allocated before, three quarters
     /// of a segment as a rule, goes on being written, and what needs more waits for room or for the end

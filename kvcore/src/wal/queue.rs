@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -83,6 +83,8 @@ struct State {
     /// Whether the writer waits without a timeout, so that a committed position must wake it.
     parked: bool,
     buffers: Vec<Vec<u8>>,
+    /// Since when operations have waited without any batch being completed.
+    waiting_since: Option<Instant>,
 }
 
 /// The queue while it takes operations, locked.
@@ -101,6 +103,7 @@ impl Queue {
             committed: BTreeMap::new(),
             parked: false,
             buffers: Vec::new(),
+            waiting_since: None,
         };
         Queue {
             state: Mutex::new(state),
@@ -115,6 +118,11 @@ impl Queue {
     /// Whether more waits than should: callers are asked to hold back, but nothing is refused.
     pub fn pressure(&self) -> bool {
         self.bytes.load(Ordering::Relaxed) > self.bound
+    }
+
+    /// How long operations have waited without any batch being completed.
+    pub fn stalled_for(&self) -> Duration {
+        self.state.lock().waiting_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Bytes that wait for the disk.
@@ -192,6 +200,7 @@ impl Queue {
     pub fn finished(&self, bytes: usize, buffer: Vec<u8>) {
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         let mut state = self.state.lock();
+        state.waiting_since = (!state.batches.is_empty()).then(Instant::now);
         if state.buffers.len() < BUFFERS && buffer.capacity() <= BUFFER_BYTES {
             state.buffers.push(buffer);
         }
@@ -218,6 +227,7 @@ impl Queue {
         state.phase = Phase::Failed(failure.clone());
         self.is_open.store(false, Ordering::Release);
         state.committed.clear();
+        state.waiting_since = None;
         self.wake.notify_all();
         let batches = std::mem::take(&mut state.batches);
         (failure, batches.into_iter().flat_map(|batch| batch.ops).collect())
@@ -269,6 +279,7 @@ impl Open<'_> {
             state.committed.remove(&group.tag);
         }
         batch.ops.push(Op { group: group.cloned(), effect, done: done.take().map(Waiter) });
+        state.waiting_since.get_or_insert_with(Instant::now);
         self.queue.wake.notify_one();
         Ok(())
     }

@@ -3,6 +3,7 @@
 //! Both ask all members afresh. A replica counts only if its own node reports it as up to date.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::availability::under_replicated;
 use crate::metadata::State;
@@ -15,9 +16,14 @@ use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
 /// How many partitions a message lists.
 const LISTED: usize = 16;
+/// A check with less time is not forwarded. Each hop halves its time, so it cannot go round in circles.
+const LEAST_FORWARDED: Duration = Duration::from_millis(500);
 
-/// The replicas here that are up to date.
+/// The replicas here that are up to date and can acknowledge writes.
 pub(crate) fn current(core: &Core) -> Vec<u64> {
+    if core.is_stalled() {
+        return Vec::new();
+    }
     core.groups_that(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
 }
 
@@ -25,7 +31,21 @@ pub(crate) fn current(core: &Core) -> Vec<u64> {
 ///
 /// # Errors
 /// `NotFound` if `without` is no member.
-pub(crate) async fn check(core: &Core, without: Option<NodeId>) -> Result<Vec<String>> {
+pub(crate) async fn check(
+    core: &Core,
+    without: Option<NodeId>,
+    timeout: Duration,
+) -> Result<Vec<String>> {
+    // With a stalled disk, the metadata replica here may be out of date.
+    if core.is_stalled() {
+        let healthy = core.vitals.lock().iter().find(|(_, it)| !it.stalled).map(|(node, _)| *node);
+        let asked = message::Check { without: without.map(|node| node.0) };
+        if let Some(node) = healthy.filter(|_| timeout >= LEAST_FORWARDED)
+            && let Ok(reply) = core.pool.node(node).call(asked.into(), timeout / 2).await
+        {
+            return Ok(message::Checked::try_from(reply)?.problems);
+        }
+    }
     let mut pongs = core.survey(message::Ping { current: true, ..message::Ping::default() }).await;
     let (state, full) = (core.state(), core.space.level() > Level::Plenty);
     for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
@@ -33,7 +53,12 @@ pub(crate) async fn check(core: &Core, without: Option<NodeId>) -> Result<Vec<St
     }
     pongs.insert(
         core.node,
-        message::Pong { full, current: current(core), ..message::Pong::default() },
+        message::Pong {
+            full,
+            stalled: core.is_stalled(),
+            current: current(core),
+            ..message::Pong::default()
+        },
     );
     let staying = pongs.iter().filter(|(node, _)| Some(**node) != without);
     let current: BTreeSet<_> =
@@ -73,6 +98,7 @@ pub(crate) async fn check(core: &Core, without: Option<NodeId>) -> Result<Vec<St
         let problem = match pongs.get(&member.node) {
             None => "does not answer; start or remove it",
             Some(pong) if pong.full => "has a full disk",
+            Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",
             Some(_) => continue,
         };
         problems.push(format!("node {} at {} {problem}", member.node, member.address));

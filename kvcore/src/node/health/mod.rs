@@ -5,9 +5,11 @@
 //! - `failover` starts elections when a leader's node is lost.
 //! - `check_quorum` makes a leader without a quorum step down.
 //! - `disk_monitor` checks free space and the data directory.
+//! - `disk_stall` detects a disk that completes no writes.
 
 pub(super) mod check_quorum;
 pub(super) mod disk_monitor;
+pub(super) mod disk_stall;
 pub(super) mod failover;
 pub(super) mod liveness;
 pub(super) mod report;

@@ -24,6 +24,7 @@ impl From<&message::Pong> for Vitals {
     fn from(pong: &message::Pong) -> Vitals {
         Vitals {
             full: pong.full,
+            stalled: pong.stalled,
             replicas: pong.replicas as usize,
             leaders: pong.leaders as usize,
             bytes: pong.bytes,
@@ -38,6 +39,7 @@ impl From<&message::Pong> for Vitals {
 pub(crate) fn own(core: &Core) -> Vitals {
     Vitals {
         full: core.space.level() > Level::Plenty,
+        stalled: core.is_stalled(),
         replicas: core.host.replicas().len(),
         leaders: core.host.replicas().iter().filter(|replica| replica.group().leads()).count(),
         bytes: core.sizes.lock().values().map(|measured| measured.bytes).sum(),
@@ -79,7 +81,9 @@ pub(crate) fn led(core: &Core) -> Vec<message::PartitionSize> {
 
 /// Which of these replicas run here and can lead, that of metadata among them.
 pub(crate) fn ready(core: &Core, heirs: &[u64]) -> Vec<u64> {
-    if heirs.is_empty() || core.stopping.load(Ordering::Acquire) {
+    // Well below a stall, so that nothing moves when all disks stall at about the same time.
+    let slow = || core.storage.log_stalled_for() >= core.config.timers.election_max;
+    if heirs.is_empty() || core.stopping.load(Ordering::Acquire) || slow() {
         return Vec::new();
     }
     let partitions = core.host.replicas().into_iter().map(|replica| replica.group().clone());

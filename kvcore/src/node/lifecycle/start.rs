@@ -23,7 +23,7 @@ use super::{readiness, removal};
 use crate::metadata::{Metadata, MetadataOptions};
 use crate::node::admin::access;
 use crate::node::context::{Core, Departure};
-use crate::node::health::{check_quorum, disk_monitor, failover, liveness, report};
+use crate::node::health::{check_quorum, disk_monitor, disk_stall, failover, liveness, report};
 use crate::node::host::Host;
 use crate::node::rebalance::{catch_up, executor, scheduler};
 use crate::node::replicas::{log_compaction, quiescence, reconciler, scrub, splitter};
@@ -122,6 +122,7 @@ impl Node {
         }
         tasks.spawn(reconciler::run(core.clone()).boxed());
         tasks.spawn(disk_monitor::run(core.clone(), keeper).boxed());
+        tasks.spawn(disk_stall::run(core.clone()).boxed());
         tasks.spawn(log_compaction::run(core.clone()).boxed());
         tasks.spawn(liveness::run(core.clone()).boxed());
         tasks.spawn(executor::run(core.clone()).boxed());
@@ -481,6 +482,7 @@ impl Ground {
             expiry: Default::default(),
             leases_expired: Default::default(),
             elections_won: 0.into(),
+            stalled: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             departed: watch::Sender::new(None),
             metadata,

@@ -81,6 +81,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("wal_bytes", core.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),
         ("disk_free_bytes", own.room, "Free space for the data directory, without the reserve."),
         ("disk_full", Some(status.full.into()), "Whether the node refuses writes for lack of disk space."),
+        ("disk_stalled", Some(own.stalled.into()), "Whether the disk has stopped completing log writes."),
         ("memory_limit_bytes", Some(core.config.storage.memory_limit), "The memory_limit setting."),
         ("process_resident_memory_bytes", resident_memory(), "Resident memory of the process, the host program included."),
         ("connections", count(connections.0), "Open incoming connections."),

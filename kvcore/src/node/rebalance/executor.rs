@@ -1,5 +1,5 @@
 //! Executes the moves of the partitions that this node leads. Also transfers leadership to the
-//! preferred leader, or away from a node with a full disk.
+//! preferred leader, or away from a node with a full or stalled disk.
 //!
 //! Replacing a replica never shrinks the group: the new one is a learner until it has nearly caught
 //! up, then one joint consensus change promotes it and removes the old one. A leader that is to be
@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::leader_backoff::LeaderBackoff;
 use crate::metadata::{Change, Move, State};
 use crate::node::context::Core;
 use crate::node::storage::space::Level;
@@ -52,6 +53,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut resting = BTreeMap::new();
     let mut odd = BTreeMap::new();
     let mut asked = None;
+    let mut backoff = LeaderBackoff::default();
     loop {
         while let Some(ended) = moving.try_join_next() {
             match ended {
@@ -70,11 +72,12 @@ pub(crate) async fn run(core: Arc<Core>) {
                 moving.spawn(carry_out(core.clone(), replica.clone(), step));
             }
         }
-        if core.space.level() > Level::Plenty {
+        backoff.update(core.stalled_peers());
+        if core.space.level() > Level::Plenty || core.is_stalled() {
             hand_away(&core, &led, &mut resting).await;
             hand_away_map(&core, &mut asked).await;
         } else {
-            hand_over_preferred(&core, &led, &mut resting).await;
+            hand_over_preferred(&core, &led, &backoff, &mut resting).await;
         }
         drop(tokio::time::timeout(PERIOD, watch.changed()).await);
     }
@@ -343,6 +346,7 @@ async fn hand_away_map(core: &Core, asked: &mut Option<Instant>) {
 async fn hand_over_preferred(
     core: &Core,
     led: &[Arc<Replica>],
+    backoff: &LeaderBackoff,
     resting: &mut BTreeMap<PartitionId, Instant>,
 ) {
     let (state, roomy) = (core.state(), core.roomy());
@@ -354,7 +358,8 @@ async fn hand_over_preferred(
             continue;
         }
         let heir = state.table.assignment(partition).and_then(|assignment| {
-            let node = assignment.preferred.filter(|node| *node != core.node)?;
+            let node =
+                assignment.preferred.filter(|node| *node != core.node && backoff.allows(*node))?;
             assignment.replica_on(node)
         });
         let Some(heir) = heir else { continue };

@@ -77,15 +77,19 @@ pub(crate) async fn tend(core: &Core) -> Result<()> {
         }
     }
     let mut voters = choose(&state, &now.voters);
-    let arrived = voters.difference(&now.voters).all(|id| group.follows_closely(*id));
+    let stalled = core.stalled_peers();
+    let able = |id: &ReplicaId| {
+        group.follows_closely(*id)
+            && !state.members.values().any(|it| it.metadata == *id && stalled.contains(&it.node))
+    };
+    let arrived = voters.difference(&now.voters).all(able);
     // As soon as it is asked for, the change needs a majority of those who are to vote: without one nothing would be
     // decided any more, not even that others are to vote instead.
     if (now.joint || voters != now.voters) && arrived && group.has_majority(&voters) {
         if !voters.contains(&group.tag().replica) {
             // Another one does the rest: a leader that changed its own part away could not finish.
-            let mut heirs = voters.intersection(&now.voters);
-            if let Some(heir) = heirs.find(|heir| group.follows_closely(**heir)) {
-                return group.hand_over(*heir).await;
+            if let Some(target) = voters.intersection(&now.voters).copied().find(able) {
+                return group.hand_over(target).await;
             }
             voters.insert(group.tag().replica);
         }

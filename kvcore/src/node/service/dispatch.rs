@@ -191,7 +191,7 @@ impl Handlers {
                 admin::manage(&core, asked, timeout).await.map(reply::Body::Managed)
             }),
             request::Body::Check(asked) => Box::pin(async move {
-                let problems = checks::check(&core, asked.without.map(NodeId)).await?;
+                let problems = checks::check(&core, asked.without.map(NodeId), timeout).await?;
                 Ok(message::Checked { problems }.into())
             }),
             request::Body::Upgrade(asked) => Box::pin(async move {
@@ -350,6 +350,7 @@ fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     message::Pong {
         full: own.full,
+        stalled: own.stalled,
         replicas: count(core.host.replicas().len()),
         leaders: count(own.leaders),
         bytes: own.bytes,

@@ -1,10 +1,15 @@
 //! Delivers the messages of other nodes' replicas to the replicas of this node.
 
+use std::time::Duration;
+
 use crate::node::admin::access;
 use crate::node::context::Core;
 use crate::rpc::message::{self, request};
 use crate::rpc::{Answer, convert};
 use crate::types::{Error, GroupId, Kind, ReplicaId, Result};
+
+/// After this long, leaders send unacknowledged entries again. A stalled node would queue every copy in memory.
+const RESENT: Duration = Duration::from_secs(5);
 
 /// A message between replicas goes to the replica it names; its successor here never gets it.
 pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
@@ -24,6 +29,10 @@ pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
     };
     if core.storage.log_is_full() && !fits(core, &request) {
         return Err(Error::new(Kind::StorageFull, "the disk of the replica's node is full")
+            .with("group", group));
+    }
+    if core.is_stalled() && carries_data(&request) && core.storage.log_stalled_for() >= RESENT {
+        return Err(Error::new(Kind::Unavailable, "the disk of the replica's node has stalled")
             .with("group", group));
     }
     match convert::group_id(group)? {
@@ -51,6 +60,14 @@ pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
                 (false, _) => Err(absent()),
             }
         }
+    }
+}
+
+fn carries_data(request: &request::Body) -> bool {
+    match request {
+        request::Body::Append(append) => !append.entries.is_empty(),
+        request::Body::SnapshotChunk(_) => true,
+        _ => false,
     }
 }
 

@@ -301,6 +301,12 @@ impl Storage {
         (usage.bytes + usage.spare_bytes).saturating_sub(wal.active_size())
     }
 
+    /// See [`Wal::stalled_for`].
+    pub(super) fn log_stalled_for(&self) -> Duration {
+        let Logs::Disk(wal) = &*self.logs.read() else { return Duration::ZERO };
+        wal.stalled_for()
+    }
+
     /// Whether the log has no room for its next segment.
     pub(super) fn log_is_full(&self) -> bool {
         matches!(&*self.logs.read(), Logs::Disk(wal) if wal.is_full())

@@ -295,8 +295,7 @@ impl Group {
     /// The leader that this replica knows of: its id, and its node.
     pub fn leader(&self) -> Option<(ReplicaId, NodeId)> {
         let metrics = self.metrics.borrow_watched();
-        // One that has stopped hears no more of its group.
-        let id = metrics.current_leader.filter(|_| self.runs(&metrics))?;
+        let id = metrics.current_leader.filter(|_| self.is_of_latest_term(&metrics))?;
         let home = metrics.membership_config.membership().get_node(&id)?;
         Some((ReplicaId(id), home.node))
     }
@@ -309,8 +308,14 @@ impl Group {
     /// The term in which this replica leads, if it does as far as it knows.
     pub fn leads_in(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
-        let leads = self.runs(&metrics) && metrics.state.is_leader();
+        let leads = self.is_of_latest_term(&metrics) && metrics.state.is_leader();
         leads.then_some(metrics.current_term)
+    }
+
+    /// Whether the metrics show the latest term known here. openraft publishes none after it has stopped, or while it
+    /// syncs a vote, which on a stalled disk does not end.
+    fn is_of_latest_term(&self, metrics: &RaftMetrics<Consensus>) -> bool {
+        self.runs(metrics) && self.log.highest_term() <= metrics.current_term
     }
 
     /// Whether the replica is at work. Of a core that has panicked openraft publishes nothing.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Seat, Stage, eventually, patient};
+use cluster::{Cluster, Seat, Stage, distkv, eventually, partition_keys, patient};
 use kvcore::api::{CallOptions, Change, Retune};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -95,4 +95,40 @@ fn slow_requests_and_slow_syncs_are_logged_without_their_data() {
     put.wait().unwrap();
     logged("slow fsync");
     assert!(!node.stderr().contains("secret"));
+}
+
+#[test]
+fn leadership_leaves_a_stalled_disk_and_returns_when_it_works() {
+    let stage = Stage::new();
+    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_power());
+    let cluster = Cluster::found(seats.collect(), &["--partitions=4"]);
+    cluster.wait_even(TIMEOUT);
+    let (client, endpoints) =
+        (patient(&cluster.endpoints()), format!("--endpoints={}", cluster.endpoints()));
+    let write_all = || {
+        for key in partition_keys(4) {
+            client.put(key.into(), "1".into(), CallOptions::default()).wait().unwrap();
+        }
+    };
+    let (stalled, other) = (&cluster.seats[0], &cluster.seats[1]);
+    let wait_leading = |wanted: bool| {
+        eventually(TIMEOUT, "leadership to move", || {
+            let status = stalled.status()?;
+            ((status.leaders > 0) == wanted).then_some(()).ok_or(format!("{status:?}"))
+        });
+    };
+    wait_leading(true);
+    stalled.power().rule(&["stall sync /data/log/*"]);
+    write_all();
+    wait_leading(false);
+    write_all();
+    let health = distkv(&["health", &endpoints]);
+    assert!(health.code == Some(1) && health.stdout.contains("stalled disk"), "{health:?}");
+    let refused = distkv(&["ok-to-stop", &other.address, &endpoints]);
+    assert!(refused.code == Some(1) && refused.stdout.contains("no quorum"), "{refused:?}");
+    distkv(&["ok-to-stop", &stalled.address, "--wait=30", &endpoints]).ok();
+
+    stalled.power().rule(&[]);
+    distkv(&["health", "--wait=30", &endpoints]).ok();
+    wait_leading(true);
 }
