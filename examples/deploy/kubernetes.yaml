@@ -83,7 +83,8 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            # /readyz would fail on every pod as soon as one partition has no quorum.
+            httpGet: {path: /servez, port: http}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

@@ -265,7 +265,7 @@ pub(super) static TABLE: &[Setting] = &[
     Setting {
         name: "http_listen",
         value_name: "IP:PORT",
-        help: "Address for /metrics, /livez and /readyz, over plain HTTP",
+        help: "Address for /metrics, /livez, /readyz and /servez, over plain HTTP",
         default: "none",
         scope: SettingScope::Node,
         apply: Apply::Text(|s, v| s.node.http_listen = Some(v)),

@@ -42,6 +42,11 @@ pub trait Front: CoordinationFront {
     /// Whether the node serves, now and as it changes.
     fn serves(&self) -> watch::Receiver<bool>;
 
+    /// The same for whether some partition serves through it.
+    fn serves_some(&self) -> watch::Receiver<bool> {
+        self.serves()
+    }
+
     /// The bytes that all plain calls together may hold.
     fn budget(&self) -> Budget;
 

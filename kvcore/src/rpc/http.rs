@@ -1,4 +1,4 @@
-//! The HTTP/1 listener for `/metrics`, `/livez` and `/readyz`. Connections are bounded in number, time and memory.
+//! The HTTP/1 listener for `/metrics` and the probes. Connections are bounded in number, time and memory.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -27,8 +27,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub trait Monitored: Send + Sync + 'static {
     /// Whether the node is starting or running.
     fn is_live(&self) -> bool;
-    /// Whether it should get traffic.
+    /// Whether it has its replicas, and every partition serves through it.
     fn is_ready(&self) -> bool;
+    /// Whether it should get traffic: some partition serves through it.
+    fn can_serve(&self) -> bool {
+        self.is_ready()
+    }
     /// Its metrics, in the Prometheus text format.
     fn metrics(&self) -> BoxFuture<'static, Result<String>>;
 }
@@ -76,11 +80,14 @@ async fn respond(node: &dyn Monitored, method: &Method, path: &str) -> Response<
         }
         "/livez" => probe(node.is_live(), "the node has stopped; see its log\n"),
         "/readyz" => probe(node.is_ready(), "the node is not ready; run `distkv health`\n"),
+        "/servez" => probe(node.can_serve(), "the node cannot serve; run `distkv health`\n"),
         "/metrics" => match node.metrics().await {
             Ok(text) => (StatusCode::OK, text),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
         },
-        _ => (StatusCode::NOT_FOUND, "the paths are /metrics, /livez and /readyz\n".into()),
+        _ => {
+            (StatusCode::NOT_FOUND, "the paths are /metrics, /livez, /readyz and /servez\n".into())
+        }
     };
     let mut response = Response::new(body);
     *response.status_mut() = status;

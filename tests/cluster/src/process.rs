@@ -211,7 +211,9 @@ fn parse_ready(line: &str) -> Ready {
         fields.get(at).and_then(|field| field.strip_prefix(name)).map(str::to_owned)
     };
     match (field(0, "ready"), field(1, "node="), field(2, "listen="), field(3, "cluster=")) {
-        (Some(_), Some(node), Some(listen), Some(cluster)) if fields.len() == 4 => {
+        (Some(_), Some(node), Some(listen), Some(cluster))
+            if fields.len() == 4 + usize::from(field(4, "http=").is_some()) =>
+        {
             assert_eq!((node.len(), cluster.len()), (16, 32), "ids in: {line}");
             Ready { node, listen, cluster }
         }

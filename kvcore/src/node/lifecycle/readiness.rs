@@ -2,6 +2,7 @@
 //!
 //! A node is ready once it votes in its share of the under-replicated groups, and as long as every partition serves through
 //! it. The first condition is checked only until it holds: a later repair must not take healthy nodes out of service.
+//! With its share, a node can serve as long as any partition serves through it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,8 @@ pub(crate) struct Readiness {
     joined: bool,
     /// When every partition last served.
     served: Option<Instant>,
+    /// When some partition last did.
+    served_some: Option<Instant>,
 }
 
 impl Readiness {
@@ -46,6 +49,7 @@ impl Readiness {
             handlers,
             joined: false,
             served: None,
+            served_some: None,
         }
     }
 
@@ -84,23 +88,19 @@ impl Readiness {
 
     async fn update(&mut self) -> Result<bool> {
         let core = &self.core;
-        if !self.joined {
-            if !self.has_share().await? {
-                return Ok(false);
-            }
-            self.joined = true;
-        }
-        let unusable = leaderless(core);
-        if unusable.is_empty() {
+        self.joined = self.joined || self.has_share().await?;
+        let (state, routable, unusable) = (core.state(), core.routable(), leaderless(core));
+        if self.joined && unusable.is_empty() {
             self.served = Some(Instant::now());
         }
+        if self.joined && unusable.len() < state.table.iter().count() {
+            self.served_some = Some(Instant::now());
+        }
         // An ordinary election must not make every node unready.
-        let (state, routable) = (core.state(), core.routable());
+        let recent = |at: Instant| at.elapsed() < 3 * core.config.timers.election_max + PERIOD;
         let ready = unusable.iter().all(|partition| decides(&state, *partition, &routable))
-            && self
-                .served
-                .is_some_and(|at| at.elapsed() < 3 * core.config.timers.election_max + PERIOD);
-        self.handlers.set_ready(ready);
+            && self.served.is_some_and(recent);
+        self.handlers.set_ready(ready, self.served_some.is_some_and(recent));
         Ok(ready)
     }
 

@@ -199,7 +199,7 @@ impl Node {
         let Node { core, handlers, mut tasks, directory, .. } = self;
         // First of all, so that nobody gives back what is handed over.
         core.stopping.store(true, Ordering::Release);
-        handlers.0.set_ready(false);
+        handlers.0.set_ready(false, false);
         core.outbox.drain().await;
         tasks.shutdown().await;
         sweeper::before_stop(&core).await;

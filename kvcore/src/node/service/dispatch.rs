@@ -39,6 +39,7 @@ pub(crate) struct Handlers {
     core: RwLock<Option<Arc<Core>>>,
     in_flight: Budget,
     serves: watch::Sender<bool>,
+    serves_some: watch::Sender<bool>,
     /// Set when the node stops serving: why it stopped by itself, or `None` if it was closed.
     stopped: OnceLock<Option<Departure>>,
     metrics: Metrics,
@@ -63,6 +64,7 @@ impl Handlers {
             core: RwLock::default(),
             in_flight: Budget::new(inflight_bytes),
             serves,
+            serves_some: watch::Sender::new(false),
             stopped: OnceLock::new(),
         })
     }
@@ -73,10 +75,12 @@ impl Handlers {
     }
 
     /// Sets what health checks are told. A closed node stays unready.
-    pub(crate) fn set_ready(&self, ready: bool) {
+    pub(crate) fn set_ready(&self, ready: bool, can_serve: bool) {
         let core = self.core.read();
-        let ready = ready && core.is_some();
-        self.serves.send_if_modified(|told| std::mem::replace(told, ready) != ready);
+        for (probe, passes) in [(&self.serves, ready), (&self.serves_some, can_serve)] {
+            let passes = passes && core.is_some();
+            probe.send_if_modified(|told| std::mem::replace(told, passes) != passes);
+        }
     }
 
     /// From now on nothing is answered.
@@ -84,6 +88,7 @@ impl Handlers {
         self.stopped.get_or_init(|| None);
         *self.core.write() = None;
         self.serves.send_replace(false);
+        self.serves_some.send_replace(false);
     }
 
     /// Closes the handlers, and gives `departure` as the cause in later refusals.
@@ -110,6 +115,11 @@ impl Handlers {
     /// Whether the node is ready, now and as it changes.
     pub(crate) fn serves(&self) -> watch::Receiver<bool> {
         self.serves.subscribe()
+    }
+
+    /// Whether some partition serves through the node, now and as it changes.
+    pub(crate) fn serves_some(&self) -> watch::Receiver<bool> {
+        self.serves_some.subscribe()
     }
 
     /// The running node, if it allows the request.
@@ -329,6 +339,10 @@ impl Monitored for Handlers {
 
     fn is_ready(&self) -> bool {
         *self.serves.borrow()
+    }
+
+    fn can_serve(&self) -> bool {
+        *self.serves_some.borrow()
     }
 
     fn metrics(&self) -> BoxFuture<'static, Result<String>> {

@@ -246,6 +246,10 @@ impl rpc::Front for Front {
         self.serves.clone()
     }
 
+    fn serves_some(&self) -> watch::Receiver<bool> {
+        self.handler.serves_some()
+    }
+
     fn budget(&self) -> Budget {
         self.budget.clone()
     }

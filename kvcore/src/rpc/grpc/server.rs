@@ -60,7 +60,15 @@ pub(in crate::rpc) async fn serve(
     if let Some(front) = front {
         budget = Some(front.budget());
         let (reporter, health) = tonic_health::server::health_reporter();
-        reporting = Some(report(reporter, front.serves()));
+        reporter.set_service_status("liveness", ServingStatus::Serving).await;
+        reporting = Some(futures::future::join(
+            report(
+                reporter.clone(),
+                &["", "distkv.v1.Kv", "distkv.v1.Coordination", "distkv.v1.Cluster"],
+                front.serves(),
+            ),
+            report(reporter, &["serving"], front.serves_some()),
+        ));
         let plain = Plain(front);
         let kv = KvServer::new(plain.clone())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
@@ -104,7 +112,7 @@ pub(in crate::rpc) async fn serve(
         Some(reporting) => {
             tokio::select! {
                 () = serving => {}
-                never = reporting => match never {},
+                (never, _) = reporting => match never {},
             }
         }
     }
@@ -116,15 +124,18 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
 }
 
-/// Says to whoever asks for its health whether the node serves; never ends.
-async fn report(reporter: HealthReporter, mut serves: watch::Receiver<bool>) -> Infallible {
-    reporter.set_service_status("liveness", ServingStatus::Serving).await;
+/// Keeps the health status of these services up to date; never ends.
+async fn report(
+    reporter: HealthReporter,
+    services: &[&str],
+    mut serves: watch::Receiver<bool>,
+) -> Infallible {
     loop {
         let status = match *serves.borrow_and_update() {
             true => ServingStatus::Serving,
             false => ServingStatus::NotServing,
         };
-        for service in ["", "distkv.v1.Kv", "distkv.v1.Coordination", "distkv.v1.Cluster"] {
+        for service in services {
             reporter.set_service_status(service, status).await;
         }
         if serves.changed().await.is_err() {

@@ -1,5 +1,7 @@
 //! `ready`, `status`, `health` and `ok-to-stop` report the cluster's actual state.
 
+use std::io::{Write, read_to_string};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use cluster::{Cluster, Stage, distkv, distkv_with, eventually};
@@ -82,4 +84,36 @@ fn a_zone_or_weight_that_is_changed_at_a_restart_is_reported() {
     node.set(&["--zone=b", "--weight=3"]);
     node.start();
     assert_eq!(node.stderr().matches("setting is ignored").count(), 2, "{}", node.stderr());
+}
+
+fn probe(address: &str, path: &str) -> bool {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: node\r\n\r\n").unwrap();
+    read_to_string(stream).unwrap().starts_with("HTTP/1.1 200")
+}
+
+#[test]
+fn a_node_can_serve_as_long_as_some_partition_has_a_quorum() {
+    let timeout = Duration::from_secs(60);
+    for (replicas, can_serve) in
+        [("--replication-factor=1", true), ("--replication-factor=2", false)]
+    {
+        let (stage, http) = (Stage::new(), cluster::unused_address());
+        let mut cluster = Cluster::of(&stage, 1, &["--partitions=4", replicas]);
+        cluster.add(stage.seat("survivor"), &["--http-listen", &http]);
+        cluster.wait_even(timeout);
+        let probes = |expected| {
+            let found = ["/readyz", "/servez"].map(|path| probe(&http, path));
+            (found == expected).then_some(()).ok_or(format!("{found:?}"))
+        };
+        eventually(timeout, "both probes to pass", || probes([true, true]));
+        cluster.seats[0].kill();
+        eventually(timeout, "the loss to be noticed", || probes([false, can_serve]));
+        if can_serve {
+            cluster::throughout(Duration::from_secs(5), "the node serves", || {
+                probes([false, true])
+            });
+        }
+    }
 }
