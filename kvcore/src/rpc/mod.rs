@@ -20,7 +20,7 @@
 //!   address, is refused.
 //! - An unsent request fails with `Unavailable`, and a sent but unanswered one with `Timeout`, so
 //!   the caller knows whether a retry is safe.
-//! - Keepalive pings detect a silent link in use after 2 s. After a failed dial, calls fail fast
+//! - Keepalive pings detect a silent node after 2 s of use. After a failed dial, calls fail fast
 //!   for a short time.
 //! - Queued bytes, requests and bytes in flight, pending calls and accepted connections are
 //!   bounded; at a limit the error is `Overloaded`. The handshake has a timeout.

@@ -50,7 +50,7 @@ pub(in crate::rpc) async fn dial(
     let (stream, remote) = security.connect(address, connect).await?;
     let (principal, encrypted) = (remote.principal(None)?, remote.is_encrypted());
     let (mut requests, connection) = Builder::new(TokioExecutor::new())
-        .timer(Pings(activity))
+        .timer(Pings { activity, accepted: false })
         .keep_alive_interval(PING)
         .keep_alive_timeout(PING_ANSWER)
         .keep_alive_while_idle(true)

@@ -5,12 +5,14 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::channel::mpsc;
 use futures::{StreamExt, future, stream};
 use http_body::{Body as HttpBody, Frame};
 use prost::Message;
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
@@ -23,6 +25,10 @@ use crate::types::{Error, Kind, Result};
 
 /// The path of the call that carries a link.
 pub(super) const LINK_PATH: &str = "/distkv.v1.Peer/Link";
+/// How often the progress of a packet that arrives slowly is reported.
+const PROGRESS: Duration = Duration::from_millis(250);
+/// Progress is reported from this many bytes on, so never within a handshake.
+const LARGE: usize = 16 * 1024;
 
 /// The error that ends a link.
 pub(super) fn lost(cause: impl std::fmt::Display) -> Error {
@@ -90,16 +96,21 @@ fn too_large(length: usize) -> String {
     format!("a packet of {length} bytes exceeds the limit of {PACKET}")
 }
 
-/// The packets in a link's request or response. The stream ends after an error.
+/// The packets in a link's request or response. The stream ends after an error. An empty packet reports that more of a
+/// large one has arrived.
 pub(super) fn packets(body: Body) -> Incoming {
     let start = (body, Bytes::new(), Decoder::default());
     let next = |(mut body, mut chunk, mut decoder): (Body, Bytes, Decoder)| async move {
+        let begun = Instant::now();
         loop {
             if let Some(packet) = decoder.decode(&mut chunk)? {
                 return Ok(Some((packet, (body, chunk, decoder))));
             }
             // The transport can reuse its read buffer only when no slice of it is left.
             chunk = Bytes::new();
+            if decoder.message.len() >= LARGE && begun.elapsed() >= PROGRESS {
+                return Ok(Some((Packet::default(), (body, chunk, decoder))));
+            }
             match future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => chunk = data,

@@ -140,7 +140,7 @@ impl Acceptor {
     ) -> io::Result<()> {
         let (security, _counted) = (&self.transport.security, self.transport.all.clone());
         let (bell, mut http) = (connection.bell(), self.http.clone());
-        http.timer(Pings(connection.activity()));
+        http.timer(Pings { activity: connection.activity(), accepted: true });
         let first_byte = if security.tls.is_some() { connection.first_byte().await? } else { 0 };
         let (stream, remote) = security.accept(connection, first_byte, local, peer).await?;
         let _plaintext = (!remote.is_encrypted()).then(|| self.transport.plaintext.clone());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// What a connection is used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,12 +15,14 @@ pub(crate) enum Usage {
 }
 
 #[derive(Default, Debug)]
-struct Counts {
+struct State {
     calls: usize,
     polls: usize,
+    received: Option<Instant>,
+    between_nodes: bool,
 }
 
-impl Counts {
+impl State {
     fn of(&mut self, usage: Usage) -> &mut usize {
         if usage == Usage::Call { &mut self.calls } else { &mut self.polls }
     }
@@ -29,9 +32,9 @@ impl Counts {
     }
 }
 
-/// What is under way over one connection. Cheap to clone; clones share the counts.
+/// What is under way over one connection. Cheap to clone; clones share the state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Activity(Arc<watch::Sender<Counts>>);
+pub(crate) struct Activity(Arc<watch::Sender<State>>);
 
 /// One thing that is under way until this is dropped.
 #[derive(Debug)]
@@ -40,12 +43,35 @@ pub(crate) struct Active(Activity, Usage);
 impl Activity {
     /// Notes that something more is under way.
     pub(crate) fn begin(&self, usage: Usage) -> Active {
-        self.0.send_if_modified(|counts| {
-            *counts.of(usage) += 1;
+        self.0.send_if_modified(|state| {
+            *state.of(usage) += 1;
             // Only whoever waits for the first is woken.
-            *counts.of(usage) == 1
+            *state.of(usage) == 1
         });
         Active(self.clone(), usage)
+    }
+
+    /// Notes that a packet, or part of one, has arrived.
+    pub(crate) fn note_received(&self) {
+        self.0.send_if_modified(|state| {
+            state.received = Some(Instant::now());
+            false
+        });
+    }
+
+    /// When that last happened.
+    pub(crate) fn last_received(&self) -> Option<Instant> {
+        self.0.borrow().received
+    }
+
+    /// Marks the connection as one between two nodes, which is always in use.
+    pub(crate) fn begin_between_nodes(&self) -> Active {
+        self.0.send_modify(|state| state.between_nodes = true);
+        self.begin(Usage::Call)
+    }
+
+    pub(crate) fn is_between_nodes(&self) -> bool {
+        self.0.borrow().between_nodes
     }
 
     /// Whether anything of that kind is under way.
@@ -56,14 +82,14 @@ impl Activity {
     /// Waits until something of that kind is under way.
     pub(crate) async fn begun(&self, usage: Usage) {
         // The sender is here, so the wait itself cannot fail.
-        drop(self.0.subscribe().wait_for(|counts| counts.has(usage)).await);
+        drop(self.0.subscribe().wait_for(|state| state.has(usage)).await);
     }
 }
 
 impl Drop for Active {
     fn drop(&mut self) {
-        self.0.0.send_if_modified(|counts| {
-            *counts.of(self.1) -= 1;
+        self.0.0.send_if_modified(|state| {
+            *state.of(self.1) -= 1;
             false
         });
     }

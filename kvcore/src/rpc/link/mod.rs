@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Sink, SinkExt, Stream, StreamExt};
-use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -82,8 +81,6 @@ pub(super) struct Link {
     queue: Queue,
     calls: Calls,
     stage: watch::Sender<Stage>,
-    /// When the last packet arrived.
-    received: Mutex<Option<Instant>>,
 }
 
 impl Link {
@@ -94,13 +91,12 @@ impl Link {
             queue: Queue::new(queue_bytes),
             calls: Calls::default(),
             stage: watch::Sender::new(Stage::Opening),
-            received: Mutex::default(),
         })
     }
 
     /// When the last packet after the handshake arrived.
     pub(super) fn last_received(&self) -> Option<Instant> {
-        *self.received.lock()
+        self.activity.last_received()
     }
 
     /// What is under way over its connection.
@@ -364,7 +360,11 @@ where
             Some(Err(error)) => return Ending::new(Kind::Unavailable, error.to_string()),
             None => return Ending::new(Kind::Unavailable, "the peer closed the connection"),
         };
-        *link.received.lock() = Some(Instant::now());
+        link.activity.note_received();
+        if packet.frames.is_empty() {
+            // A large packet is arriving, and its sender's pings wait behind it. Every version ignores an empty frame.
+            link.queue.push(Lane::Urgent, Frame::default(), None).unwrap_or(());
+        }
         for Frame { call, body } in packet.frames {
             match body {
                 Some(frame::Body::Request(request)) => serving.take(call, request),

@@ -9,7 +9,6 @@ use super::slots::Target;
 use super::{Admitted, DIAL, Inner};
 use crate::rpc::grpc::{self, Incoming, Outgoing};
 use crate::rpc::handler::Origin;
-use crate::rpc::link::activity::Usage;
 use crate::rpc::link::send_queue::Parcel;
 use crate::rpc::link::{self, Ending, Lifeline, Link, handshake};
 use crate::types::{Error, Kind, Result};
@@ -105,7 +104,7 @@ pub(super) async fn carry(
     let serving = inner.opened(link, &Arc::new(caller), dialed.as_ref());
     let opened_at = inner.seam.clock.monotonic();
     // Two nodes want to know at any time whether the other one is there.
-    let _active = between_nodes.then(|| link.activity().begin(Usage::Call));
+    let _active = between_nodes.then(|| link.activity().begin_between_nodes());
     drop(inner);
     let incoming = incoming.inspect_ok(|packet| sequences.received(packet.log_sequence));
     let outgoing = outgoing.with(|mut parcel: Parcel| {

@@ -141,3 +141,31 @@ async fn a_client_gets_no_link_to_a_node_that_has_no_cluster_yet() {
     propose(&fresh.pool.address_peer(&node.address), "x", SOON).await.unwrap();
     assert_eq!(fresh.pool.cluster(), Some(ClusterId(9)));
 }
+
+#[tokio::test]
+async fn a_link_survives_messages_that_take_longer_than_the_keepalive_timeout() {
+    async fn throttle(mut from: impl AsyncReadExt + Unpin, mut to: impl AsyncWriteExt + Unpin) {
+        let mut buffer = vec![0; 32 * 1024];
+        while let Ok(read @ 1..) = from.read(&mut buffer).await
+            && to.write_all(&buffer[..read]).await.is_ok()
+        {
+            tokio::time::sleep(Duration::from_millis(40)).await;
+        }
+    }
+    let (a, b) = (process(1, 9, None).await, process(2, 9, Some(Arc::default())).await);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peer = a.pool.address_peer(&listener.local_addr().unwrap().to_string());
+    let relay = async {
+        let front = listener.accept().await.unwrap().0.into_split();
+        let back = TcpStream::connect(&b.address).await.unwrap().into_split();
+        tokio::join!(throttle(front.0, back.1), throttle(back.0, front.1));
+    };
+    // Over 3 s in each direction.
+    let command = Bytes::from(vec![7; 2560 * 1024]);
+    tokio::select! {
+        () = relay => panic!("the link was closed"),
+        echo = peer.call(Propose { command: command.clone() }.into(), SOON * 6) => {
+            assert!(Proposed::try_from(echo.unwrap()).unwrap().outcome == command);
+        }
+    }
+}
