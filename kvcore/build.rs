@@ -5,6 +5,7 @@ use std::error::Error;
 use std::path::Path;
 
 use prost::Message;
+use protox::prost_reflect::{DescriptorPool, Kind};
 
 const FILES: [&str; 6] = [
     "distkv/v1/backup.proto",
@@ -25,11 +26,37 @@ fn main() -> Result<(), Box<dyn Error>> {
     // What clients ask the server for that know nothing of these files.
     let out = std::env::var("OUT_DIR")?;
     std::fs::write(Path::new(&out).join("descriptors.bin"), descriptors.encode_to_vec())?;
+    std::fs::write(Path::new(&out).join("schema.rs"), schema(&descriptors.encode_to_vec())?)?;
     // `Bytes` are slices of the buffer that was received: a value is not copied on its way in.
     tonic_prost_build::configure()
         .bytes(".")
+        .codec_path("crate::rpc::grpc::decode::BoundedCodec")
         .build_transport(false)
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)?;
     Ok(())
+}
+
+/// Implements `rpc::grpc::decode::Schema` for every message.
+fn schema(descriptors: &[u8]) -> Result<String, Box<dyn Error>> {
+    let mut code = String::new();
+    for message in DescriptorPool::decode(descriptors)?.all_messages() {
+        let fields = message.fields().filter_map(|field| {
+            let shape = match (field.kind(), field.is_list()) {
+                (Kind::Message(inner), false) => format!("Field::Message({}::field)", inner.name()),
+                (Kind::Message(inner), true) => {
+                    format!("Field::Messages({0}::field, size_of::<{0}>())", inner.name())
+                }
+                (Kind::Bytes | Kind::String, true) => "Field::Strings".into(),
+                (_, true) => "Field::Numbers".into(),
+                (_, false) => return None,
+            };
+            Some(format!("{} => {shape}, ", field.number()))
+        });
+        let (name, arms) = (message.name(), fields.collect::<String>());
+        code += &format!(
+            "impl Schema for {name} {{ fn field(tag: u32) -> Field {{ match tag {{ {arms}_ => Field::Scalar }} }} }}\n"
+        );
+    }
+    Ok(code)
 }

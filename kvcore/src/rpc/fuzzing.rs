@@ -28,6 +28,11 @@ pub fn decode(bytes: Bytes) -> Result<Packet> {
         .map_err(|error| Error::new(Kind::Unavailable, "cannot decode the packet").because(error))
 }
 
+/// Whether a packet passes the check that precedes the decoding of large ones.
+pub fn is_within_list_limit(bytes: &[u8]) -> bool {
+    super::grpc::decode::check::<Packet>(bytes).is_ok()
+}
+
 /// The packets in a link's stream that arrives in chunks of `size` bytes, and the error that ends it, if any.
 pub fn decode_stream(stream: &[u8], size: usize) -> (Vec<Packet>, Option<Error>) {
     let (mut decoder, mut packets) = (Decoder::default(), Vec::new());

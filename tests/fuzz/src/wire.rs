@@ -20,10 +20,12 @@ const NOW: u64 = 1_800_000_000_000;
 /// a link has carried, it goes on answering, or it has ended.
 pub fn wire(input: &[u8]) {
     stream(input);
+    let within_limit = fuzzing::is_within_list_limit(input);
     let packet = match fuzzing::decode(Bytes::copy_from_slice(input)) {
         Ok(packet) => packet,
         Err(error) => return assert_eq!(error.kind(), Kind::Unavailable),
     };
+    assert!(within_limit, "a valid packet is refused");
     let written = fuzzing::encode(&packet);
     assert_eq!(fuzzing::decode(written).unwrap(), packet);
     greet(&packet);

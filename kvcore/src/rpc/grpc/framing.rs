@@ -17,6 +17,7 @@ use tonic::body::Body;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
 
+use super::decode::decode;
 use super::sending::holding;
 use super::{Incoming, Outgoing, PACKET, PREFIX};
 use crate::rpc::link::send_queue::Parcel;
@@ -162,7 +163,7 @@ impl Decoder {
         if self.message.len() < length {
             return Ok(None);
         }
-        Packet::decode(std::mem::take(self).message.freeze()).map(Some).map_err(lost)
+        decode(std::mem::take(self).message.freeze()).map(Some).map_err(lost)
     }
 }
 

@@ -11,7 +11,7 @@
 //! - `services` implements the public RPCs, `admission` their admission control, and `status` their
 //!   errors.
 //! - `framing` encodes and decodes the packets of links.
-//! - `gzip` decompresses requests.
+//! - `gzip` decompresses requests, and `decode` limits the memory for decoding a message.
 //! - `keepalive` detects silent peers.
 //! - `sending` keeps memory reserved until a message is sent.
 
@@ -26,6 +26,7 @@ mod admission;
 pub(super) mod client;
 mod connection;
 mod connection_limit;
+pub(super) mod decode;
 mod dns;
 pub(super) mod framing;
 mod gzip;

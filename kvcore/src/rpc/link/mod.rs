@@ -32,7 +32,7 @@ use super::message::{Cancel, Frame, Packet, Reply, Request, frame, reply, reques
 use crate::types::{Error, Kind, NodeId, Result, limits};
 
 /// About the most that is put into one packet; a larger frame goes alone.
-const PACKET_BYTES: usize = 256 * 1024;
+pub(super) const PACKET_BYTES: usize = 256 * 1024;
 /// The longest that a call may wait, whatever it says.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
 
