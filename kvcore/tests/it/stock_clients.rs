@@ -74,6 +74,9 @@ async fn send(mut channel: Channel, path: &str, encoding: &str, message: &[u8]) 
         .body(Body::new(AxumBody::from(body)));
     poll_fn(|context| channel.poll_ready(context)).await.unwrap();
     let response = channel.call(request.unwrap()).await.unwrap();
+    if encoding != "gzip" {
+        assert_eq!(response.headers()["grpc-accept-encoding"], "gzip,identity");
+    }
     Status::from_header_map(response.headers()).map(|status| status.code())
 }
 

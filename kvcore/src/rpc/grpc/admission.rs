@@ -65,7 +65,12 @@ impl Service<http::Request<Body>> for Gate {
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let compressed = match gzip::take_encoding(request.headers_mut()) {
             Ok(compressed) => compressed,
-            Err(error) => return Box::pin(std::future::ready(Ok(status(&error).into_http()))),
+            Err(error) => {
+                let mut refusal = status(&error).into_http();
+                let accepted = http::HeaderValue::from_static("gzip,identity");
+                refusal.headers_mut().insert("grpc-accept-encoding", accepted);
+                return Box::pin(std::future::ready(Ok(refusal)));
+            }
         };
         let budget = self.budget.as_ref().filter(|_| is_ours(request.uri().path()));
         let Some(budget) = budget else {
