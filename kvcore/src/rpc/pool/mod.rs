@@ -4,6 +4,7 @@
 //! - `slots` maps each peer to its link and connection state.
 //! - `incarnations` detects rolled-back data directories and duplicate node ids.
 
+mod accept;
 mod connect;
 pub(super) mod incarnations;
 pub(super) mod peer;
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use self::connect::{carry, dial};
+use self::connect::dial;
 use super::http::{self, Monitored};
 use super::security::Security;
 use parking_lot::Mutex;
@@ -23,11 +24,11 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use self::incarnations::{Incarnations, Rejection, Sequences};
+use self::incarnations::{Incarnations, Sequences};
 use self::peer::Peer;
 use self::slots::{Route, Slots, Target};
 use super::gateway::Front;
-use super::grpc::{self, Incoming, Outgoing};
+use super::grpc;
 use super::handler::{Caller, Handler, Origin};
 use super::link::activity::Activity;
 use super::link::handshake::{self, Identity, Probed};
@@ -38,8 +39,6 @@ use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result, Seam};
 
 /// How long a dial may take, from the name lookup to the other side's hello.
 const DIAL: Duration = Duration::from_secs(3);
-/// How long a refused caller has to send its handshake and read the refusal.
-const LINGER: Duration = Duration::from_secs(1);
 /// The least time between two warnings about failed handshakes.
 const WARNINGS: Duration = Duration::from_secs(10);
 /// How long `close` waits before it stops what has not stopped by itself.
@@ -350,17 +349,6 @@ impl Inner {
         })
     }
 
-    /// Refuses a handshake that only a node may send, unless a node sent it.
-    fn check_node(&self, origin: Origin) -> Result<Origin> {
-        if origin.principal.may_be_node() {
-            return Ok(origin);
-        }
-        let refusal =
-            Error::new(Kind::PermissionDenied, "connecting as a node needs a node certificate");
-        let Some(handler) = self.handler.lock().clone() else { return Err(refusal) };
-        handler.authenticate(Err(refusal), origin.ip)
-    }
-
     /// Checks a hello. A client without a cluster adopts the first that it meets.
     fn admit(&self, hello: Hello, origin: Origin) -> Result<Admitted> {
         let mut identity = self.identity.lock();
@@ -399,64 +387,6 @@ impl Inner {
             *warned = Some(now);
             tracing::warn!(%error, "handshake refused");
         }
-    }
-
-    /// Takes a link from the door: the other side speaks first.
-    fn accept(
-        &self,
-        mut outgoing: Outgoing,
-        mut incoming: Incoming,
-        door: grpc::Door,
-        origin: Result<Origin>,
-    ) -> Result<()> {
-        let pool = Weak::clone(&self.this);
-        let lifeline = Lifeline(Link::new(self.queue_bytes, door.activity()));
-        self.spawn(async move {
-            let origin = match origin {
-                Ok(origin) => origin,
-                // Nothing from a refused caller is decoded.
-                Err(error) => {
-                    drop(
-                        handshake::send(
-                            &mut outgoing,
-                            frame::Body::Failure(super::convert::failure(&error)),
-                        )
-                        .await,
-                    );
-                    return tokio::time::sleep(LINGER).await;
-                }
-            };
-            // The door sees to it that this does not wait for ever.
-            let Ok(hello) = handshake::receive(&mut incoming).await else { return };
-            let Some(inner) = pool.upgrade() else { return };
-            let (probe, from_node) = (hello.probe, hello.node != 0);
-            let allowed = match from_node || probe || hello.bulk {
-                true => inner.check_node(origin),
-                false => door.check_client().map(|()| origin),
-            };
-            let admitted =
-                allowed.and_then(|origin| inner.admit(hello, origin)).inspect_err(|error| {
-                    // The handler logs denials.
-                    if !error.kind().is_denial()
-                        && (!from_node || Rejection::of(error) != Some(Rejection::Opening))
-                    {
-                        inner.warn(error);
-                    }
-                });
-            let answer = match &admitted {
-                Ok((caller, _)) => inner.hello(caller.bulk),
-                Err(error) => frame::Body::Failure(super::convert::failure(error)),
-            };
-            drop(inner);
-            let sent = handshake::send(&mut outgoing, answer).await;
-            if probe {
-                // Stays open until the prober has read the answer.
-                drop(handshake::receive(&mut incoming).await);
-            } else if let (Ok(caller), Ok(())) = (admitted, sent) {
-                door.greeted();
-                carry(&pool, lifeline, caller, None, incoming, outgoing).await;
-            }
-        })
     }
 
     fn opened(&self, link: &Arc<Link>, caller: &Arc<Caller>, dialed: Option<&Target>) -> Serving {

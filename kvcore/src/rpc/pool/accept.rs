@@ -1,0 +1,88 @@
+//! Answers the handshake of an incoming link, and runs the link until it ends.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use super::Inner;
+use super::connect::carry;
+use super::incarnations::Rejection;
+use crate::rpc::convert;
+use crate::rpc::grpc::{self, Incoming, Outgoing};
+use crate::rpc::handler::Origin;
+use crate::rpc::link::{Lifeline, Link, handshake};
+use crate::rpc::message::frame;
+use crate::types::{Error, Kind, Result};
+
+/// How long a refused caller has to send its handshake and read the refusal.
+const LINGER: Duration = Duration::from_secs(1);
+
+impl Inner {
+    /// Accepts a link. The dialer sends its hello first.
+    pub(super) fn accept(
+        &self,
+        mut outgoing: Outgoing,
+        mut incoming: Incoming,
+        door: grpc::Door,
+        origin: Result<Origin>,
+    ) -> Result<()> {
+        let pool = Weak::clone(&self.this);
+        let lifeline = Lifeline(Link::new(self.queue_bytes, door.activity()));
+        self.spawn(async move {
+            let origin = match origin {
+                Ok(origin) => origin,
+                // Nothing from a refused caller is decoded.
+                Err(error) => {
+                    drop(
+                        handshake::send(
+                            &mut outgoing,
+                            frame::Body::Failure(convert::failure(&error)),
+                        )
+                        .await,
+                    );
+                    return tokio::time::sleep(LINGER).await;
+                }
+            };
+            // The connection's handshake timeout limits this wait.
+            let Ok(hello) = handshake::receive(&mut incoming).await else { return };
+            let Some(inner) = pool.upgrade() else { return };
+            let (probe, from_node) = (hello.probe, hello.node != 0);
+            let allowed = match from_node || probe || hello.bulk {
+                true => inner.check_node(origin),
+                false => door.check_client().map(|()| origin),
+            };
+            let admitted =
+                allowed.and_then(|origin| inner.admit(hello, origin)).inspect_err(|error| {
+                    // The handler logs denials.
+                    if !error.kind().is_denial()
+                        && (!from_node || Rejection::of(error) != Some(Rejection::Opening))
+                    {
+                        inner.warn(error);
+                    }
+                });
+            let answer = match &admitted {
+                Ok((caller, _)) => inner.hello(caller.bulk),
+                Err(error) => frame::Body::Failure(convert::failure(error)),
+            };
+            drop(inner);
+            let sent = handshake::send(&mut outgoing, answer).await;
+            if probe {
+                // Stays open until the prober has read the answer.
+                drop(handshake::receive(&mut incoming).await);
+            } else if let (Ok(caller), Ok(())) = (admitted, sent) {
+                door.greeted();
+                carry(&pool, lifeline, caller, None, incoming, outgoing).await;
+            }
+        })
+    }
+
+    /// Refuses a handshake that only a node may send, unless a node sent it.
+    fn check_node(&self, origin: Origin) -> Result<Origin> {
+        if origin.principal.may_be_node() {
+            return Ok(origin);
+        }
+        let refusal =
+            Error::new(Kind::PermissionDenied, "connecting as a node needs a node certificate");
+        let Some(handler) = self.handler.lock().clone() else { return Err(refusal) };
+        handler.authenticate(Err(refusal), origin.ip)
+    }
+}
