@@ -7,7 +7,7 @@ use kvcore::rpc::message::{
 };
 use tonic::Code;
 
-use crate::cluster::{Cluster, PATIENCE, get, metric};
+use crate::cluster::{Cluster, TIMEOUT, get, metric};
 use crate::secure::{Authority, Login, Secure, block_on, long};
 
 #[test]
@@ -230,7 +230,7 @@ fn silent_connections_are_limited_and_lock_nobody_out() {
     let open = metric(node, "connections");
     assert!(open <= 260, "{open}");
     for connection in silent {
-        connection.set_read_timeout(Some(PATIENCE)).unwrap();
+        connection.set_read_timeout(Some(TIMEOUT)).unwrap();
         assert_eq!(connection.peek(&mut [0]).unwrap(), 0, "the node closes it");
     }
 }

@@ -15,7 +15,7 @@ use kvcore::api::{
 use kvcore::backup::{Reader, Source};
 use tempfile::{TempDir, tempdir};
 
-use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
+use crate::cluster::{Cluster, End, TIMEOUT, eventually, get, metric, put};
 use crate::secure::{Secure, long};
 use crate::watches::thin;
 
@@ -23,13 +23,13 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 pub fn patient() -> BackupOptions {
     let mut options = BackupOptions::default();
-    options.timeout = Some(PATIENCE);
+    options.timeout = Some(TIMEOUT);
     options
 }
 
 pub fn online() -> RestoreOptions {
     let mut options = RestoreOptions::default();
-    options.timeout = Some(PATIENCE);
+    options.timeout = Some(TIMEOUT);
     options
 }
 
@@ -204,7 +204,7 @@ fn an_interrupted_online_restore_closes_the_cluster_until_it_is_repeated() {
         }
     }));
     let interrupted = client.restore(sample.file.clone(), options);
-    is_reached.recv_timeout(PATIENCE).unwrap();
+    is_reached.recv_timeout(TIMEOUT).unwrap();
     interrupted.cancel();
     assert_eq!(interrupted.wait().unwrap_err().kind(), Kind::Cancelled);
     drop(resume);

@@ -8,7 +8,7 @@ use kvcore::api::{
     Result, WatchOptions,
 };
 
-use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
+use crate::cluster::{Cluster, End, TIMEOUT, eventually, get, metric, put};
 use crate::secure::long;
 use crate::watches::{next, open, thin};
 
@@ -51,7 +51,7 @@ fn a_key_that_transactions_keep_locking_still_expires() {
     let revision = put_with(&client, "hot", Expiry::After(Duration::from_secs(1))).unwrap();
     let begun = Instant::now();
     let check_until_gone = |writer: usize| loop {
-        assert!(begun.elapsed() < PATIENCE, "the key has not expired");
+        assert!(begun.elapsed() < TIMEOUT, "the key has not expired");
         let put = |n| Change::Put { key: format!("{writer}/{n}").into(), value: Bytes::new() };
         let checks = vec![Check::revision("hot", revision)];
         if let Err(error) = client.commit(checks, (0..8).map(put).collect(), long()).wait() {
@@ -145,7 +145,7 @@ fn a_lease_ends_when_it_is_dropped_or_no_longer_renewed() {
     }
     let lost = lease.lost();
     client.close();
-    lost.wait_for(PATIENCE).unwrap().unwrap();
+    lost.wait_for(TIMEOUT).unwrap().unwrap();
     eventually("its keys are gone", || count(&other, "") == 0);
     assert_eq!(
         put_with(&other, "late", Expiry::Lease(lease.id())).unwrap_err().kind(),
@@ -161,7 +161,7 @@ fn a_renewed_lease_survives_an_outage_longer_than_its_ttl() {
     let lease = client.lease(ttl, long()).wait().unwrap();
     put_with(&client, "k", Expiry::Lease(lease.id())).unwrap();
     (0..2).for_each(|node| cluster.stop(node));
-    lease.lost().wait_for(PATIENCE).unwrap().unwrap();
+    lease.lost().wait_for(TIMEOUT).unwrap().unwrap();
     (0..2).for_each(|node| cluster.restart(node));
     eventually("it is renewed again", || {
         !client.ttl("k".into(), long()).wait().unwrap().unwrap().remaining.unwrap().is_zero()
@@ -224,7 +224,7 @@ fn a_lost_lock_fences_its_writes_and_transactions_without_a_retry() {
     let (client, other) = (cluster.client(0), cluster.client(0));
     let lock = other.lock("name".into(), SHORT, None).wait().unwrap();
     other.close();
-    let next = client.lock("name".into(), HOUR, Some(PATIENCE)).wait().unwrap();
+    let next = client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap();
     assert!(lock.is_lost() && next.token() > lock.token());
     let mut runs = 0;
     let fenced = client.transact::<_, Error>(
@@ -258,7 +258,7 @@ fn a_cancelled_waiter_does_not_keep_the_lock() {
     waiter.cancel();
     assert_eq!(waiter.wait().unwrap_err().kind(), Kind::Cancelled);
     lock.release().wait().unwrap();
-    client.lock("name".into(), HOUR, Some(PATIENCE)).wait().unwrap();
+    client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap();
     cluster.close();
 }
 
@@ -267,7 +267,7 @@ fn a_lock_that_is_dropped_with_its_client_is_released() {
     let cluster = Cluster::start(1, 1, false);
     let name = || Bytes::from("name");
     drop(thin(&cluster).lock(name(), HOUR, None).wait().unwrap());
-    cluster.client(0).lock(name(), HOUR, Some(PATIENCE)).wait().unwrap();
+    cluster.client(0).lock(name(), HOUR, Some(TIMEOUT)).wait().unwrap();
     cluster.close();
 }
 

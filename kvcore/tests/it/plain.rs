@@ -419,7 +419,7 @@ fn a_node_has_so_many_scans_open_and_no_more() {
         assert!(metrics.contains("\ndistkv_requests_rejected_total 1\n"), "{metrics}");
         other.one("Get", json!({"key": KEY})).await.unwrap();
         drop(open);
-        let deadline = tokio::time::Instant::now() + crate::cluster::PATIENCE;
+        let deadline = tokio::time::Instant::now() + crate::cluster::TIMEOUT;
         while let Err(status) = other.call("Scan", few.clone()).await {
             assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
             assert!(tokio::time::Instant::now() < deadline, "places of scans are not given back");

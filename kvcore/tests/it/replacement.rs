@@ -2,7 +2,7 @@
 
 use kvcore::api::{Kind, Node, NodeConfig, WatchOptions};
 
-use crate::cluster::{Cluster, PATIENCE, eventually, get, put};
+use crate::cluster::{Cluster, TIMEOUT, eventually, get, put};
 use crate::secure::long;
 use crate::watches::{open, thin};
 
@@ -14,7 +14,7 @@ fn calls_and_watches_fail_with_the_cause_when_another_cluster_has_the_address() 
     cluster.stop(0);
     // An in-memory node comes back as a new cluster.
     cluster.restart(0);
-    assert_eq!(watch.recv_timeout(PATIENCE).unwrap_err().kind(), Kind::WrongCluster);
+    assert_eq!(watch.recv_timeout(TIMEOUT).unwrap_err().kind(), Kind::WrongCluster);
     assert_eq!(put(&client, "key", "old").unwrap_err().kind(), Kind::WrongCluster);
     assert_eq!(get(&client, "key").unwrap_err().kind(), Kind::WrongCluster);
     assert_eq!(client.members().wait().unwrap_err().kind(), Kind::WrongCluster);

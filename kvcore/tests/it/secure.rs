@@ -25,7 +25,7 @@ use tonic::codegen::Service;
 use tonic::transport::{Channel, Uri};
 use tonic::{Request, Streaming};
 
-use crate::cluster::PATIENCE;
+use crate::cluster::TIMEOUT;
 
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -108,14 +108,14 @@ pub struct Secure {
 }
 
 pub fn long() -> CallOptions {
-    CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() }
+    CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() }
 }
 
 /// Runs asynchronous test code. Nodes are started and closed outside of it.
 pub fn block_on<T>(work: impl Future<Output = T>) -> T {
     tokio::runtime::Runtime::new()
         .unwrap()
-        .block_on(async { tokio::time::timeout(2 * PATIENCE, work).await.unwrap() })
+        .block_on(async { tokio::time::timeout(2 * TIMEOUT, work).await.unwrap() })
 }
 
 impl Secure {
@@ -156,7 +156,7 @@ impl Secure {
         credentials.tls = TlsConfig::in_dir(self.ca.issue(user, 3600));
         Client::connect_with(
             address,
-            ClientOptions { connect_timeout: PATIENCE, ..ClientOptions::default() },
+            ClientOptions { connect_timeout: TIMEOUT, ..ClientOptions::default() },
             credentials,
         )
         .await

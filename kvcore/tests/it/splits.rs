@@ -12,7 +12,7 @@ use kvcore::types::Token;
 use tempfile::tempdir;
 
 use crate::backups::{contents, online, patient, start};
-use crate::cluster::{Cluster, End, PATIENCE, eventually, get, metric, put};
+use crate::cluster::{Cluster, End, TIMEOUT, eventually, get, metric, put};
 use crate::secure::long;
 use crate::watches::{next, open, thin};
 
@@ -89,7 +89,7 @@ fn a_running_scan_returns_each_key_once() {
     let (client, keys) = (thin(&cluster), keys("k", 3000));
     keys.chunks(200).for_each(|some| fill(&client, some, vec![1; 4096]));
     for (reverse, partitions) in [(false, [0, 2]), (true, [1, 3])] {
-        let options = ScanOptions { reverse, timeout: Some(PATIENCE), ..ScanOptions::default() };
+        let options = ScanOptions { reverse, timeout: Some(TIMEOUT), ..ScanOptions::default() };
         let scan = client.scan(options).unwrap();
         let page = || Vec::from_iter(scan.next().wait().unwrap().into_iter().map(|pair| pair.key));
         let mut seen = page();

@@ -8,20 +8,20 @@ use kvcore::api::{
     WatchOptions,
 };
 
-use crate::cluster::{Cluster, End, PATIENCE, eventually, metric, put};
+use crate::cluster::{Cluster, End, TIMEOUT, eventually, metric, put};
 use crate::secure::{Secure, block_on, long};
 
 pub fn open(client: &Client, mut options: WatchOptions) -> Watch {
-    options.timeout = Some(PATIENCE);
+    options.timeout = Some(TIMEOUT);
     client.watch(options).wait().unwrap()
 }
 
 pub fn next(watch: &Watch) -> Event {
-    watch.recv_timeout(PATIENCE).unwrap().expect("no event arrived")
+    watch.recv_timeout(TIMEOUT).unwrap().expect("no event arrived")
 }
 
 pub fn thin(cluster: &Cluster) -> Client {
-    let options = ClientOptions { timeout: PATIENCE, ..ClientOptions::default() };
+    let options = ClientOptions { timeout: TIMEOUT, ..ClientOptions::default() };
     Client::connect(&cluster.endpoints(), options).wait().unwrap()
 }
 
@@ -116,7 +116,7 @@ fn a_watcher_that_does_not_read_delays_nobody_and_is_told_of_its_loss() {
     assert!(metric(&node, "watch_journal_bytes") < 9 << 20);
     let mut buffered = 0;
     let error = loop {
-        match slow.recv_timeout(PATIENCE) {
+        match slow.recv_timeout(TIMEOUT) {
             Ok(event) => {
                 buffered += 1;
                 assert_eq!(event.unwrap().revision, buffered);
@@ -206,7 +206,7 @@ fn closing_the_watch_the_client_or_the_node_wakes_a_waiter() {
             1 => client.close(),
             _ => node.close().unwrap(),
         }
-        ready.wait_for(PATIENCE).unwrap().unwrap();
+        ready.wait_for(TIMEOUT).unwrap().unwrap();
         assert_eq!(watch.try_next().unwrap_err().kind(), Kind::Closed);
     }
 }
@@ -227,6 +227,6 @@ fn revoking_a_permission_ends_only_the_watches_that_needed_it() {
     );
     put(&cluster.admin(), "b/secret", "").unwrap();
     put(&cluster.admin(), "a/public", "").unwrap();
-    assert_eq!(revoked.recv_timeout(PATIENCE).unwrap_err().kind(), Kind::PermissionDenied);
+    assert_eq!(revoked.recv_timeout(TIMEOUT).unwrap_err().kind(), Kind::PermissionDenied);
     assert_eq!(next(&kept).key, "a/public");
 }

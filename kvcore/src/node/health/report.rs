@@ -80,15 +80,15 @@ pub(crate) fn led(core: &Core) -> Vec<message::PartitionSize> {
 }
 
 /// Which of these replicas run here and can lead, that of metadata among them.
-pub(crate) fn ready(core: &Core, heirs: &[u64]) -> Vec<u64> {
+pub(crate) fn ready(core: &Core, targets: &[u64]) -> Vec<u64> {
     // Well below a stall, so that nothing moves when all disks stall at about the same time.
     let slow = || core.storage.log_stalled_for() >= core.config.timers.election_max;
-    if heirs.is_empty() || core.stopping.load(Ordering::Acquire) || slow() {
+    if targets.is_empty() || core.stopping.load(Ordering::Acquire) || slow() {
         return Vec::new();
     }
     let partitions = core.host.replicas().into_iter().map(|replica| replica.group().clone());
     let able = partitions.chain([core.metadata.group()]).filter(|group| group.can_take_over());
-    able.map(|group| group.tag().replica.0).filter(|id| heirs.contains(id)).collect()
+    able.map(|group| group.tag().replica.0).filter(|id| targets.contains(id)).collect()
 }
 
 /// Runs until it is dropped.

@@ -8,7 +8,7 @@ use kvcore::api::{Client, ClientOptions};
 
 /// How long a node with little to put on disk may take to end, whoever talks to it.
 const PROMPT: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_node_ends_when_asked_and_has_everything_when_it_is_back() {
@@ -17,7 +17,7 @@ fn a_node_ends_when_asked_and_has_everything_when_it_is_back() {
     let client = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
     let load = Load::start(client, Plan::endless("shutdown"));
     for signal in ["TERM", "INT"] {
-        load.wait_for_more(200, PATIENCE);
+        load.wait_for_more(200, TIMEOUT);
         let before = cluster.seats[0].ready().clone();
         let exit = cluster.seats[0].ask_to_end(signal);
         assert_eq!(exit.status.code(), Some(0), "{exit:?}");
@@ -37,7 +37,7 @@ fn nodes_restarted_one_after_the_other_lose_nothing() {
     let client = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
     let load = Load::start(client, Plan::endless("rolling"));
     for nth in 0..3 {
-        load.wait_for_more(100, PATIENCE);
+        load.wait_for_more(100, TIMEOUT);
         let exit = cluster.seats[nth].ask_to_end("TERM");
         assert_eq!(exit.status.code(), Some(0), "{exit:?}");
         cluster.seats[nth].start();
@@ -58,14 +58,14 @@ fn no_call_fails_when_the_nodes_are_asked_to_end_one_after_the_other() {
     let client = Client::connect(&cluster.endpoints(), options).wait().unwrap();
     let load = Load::start(client, Plan { writers: 16, ..Plan::endless("unnoticed") });
     for nth in 0..3 {
-        load.wait_for_more(200, PATIENCE);
-        eventually(PATIENCE, "it to lead", || match cluster.seats[nth].status()?.leaders {
+        load.wait_for_more(200, TIMEOUT);
+        eventually(TIMEOUT, "it to lead", || match cluster.seats[nth].status()?.leaders {
             0 => Err("it does not".to_owned()),
             _ => Ok(()),
         });
         let exit = cluster.seats[nth].ask_to_end("TERM");
         assert_eq!(exit.status.code(), Some(0), "{exit:?}");
-        load.wait_for_more(200, PATIENCE);
+        load.wait_for_more(200, TIMEOUT);
         cluster.seats[nth].start();
         cluster.wait_settled();
     }
@@ -80,7 +80,7 @@ fn whoever_leads_the_map_hands_it_over_before_the_end() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &["--partitions=4"]);
     for _ in 0..3 {
-        let led = eventually(PATIENCE, "all to know who leads the map", || {
+        let led = eventually(TIMEOUT, "all to know who leads the map", || {
             let told: Result<Vec<_>, String> =
                 cluster.live().map(|seat| Ok(seat.status()?.metadata_leader)).collect();
             match told?.as_slice() {
@@ -123,7 +123,7 @@ fn a_node_that_still_looks_for_members_ends_when_asked() {
     let mut seat = stage.seat("seeker").with(&["--join", &unused_address()]);
     seat.begin();
     // It has begun when it has made its directory; before that, a signal may find no handler yet.
-    eventually(PATIENCE, "the node to look for members", || {
+    eventually(TIMEOUT, "the node to look for members", || {
         if seat.data_dir.exists() { Ok(()) } else { Err("no directory yet") }
     });
     let exit = seat.ask_to_end_within("TERM", PROMPT);
@@ -140,7 +140,7 @@ fn a_node_serves_on_after_sighup() {
     let hangup =
         std::process::Command::new("kill").args(["-HUP", &node.pid().to_string()]).status();
     assert!(hangup.unwrap().success());
-    eventually(PATIENCE, "the signal to be logged", || {
+    eventually(TIMEOUT, "the signal to be logged", || {
         node.stderr().find("SIGHUP").ok_or("not logged")
     });
     node.status().unwrap();
