@@ -87,7 +87,16 @@ fn a_full_disk_is_waited_for_and_heals() {
     wait(|done| log.truncate_after(Some(expected[0].position), done)).unwrap();
     expected.truncate(1);
     until_calm(&disk, &wal);
-    let files = disk.files();
+    // Each retry of the preallocation briefly creates an empty file.
+    let between_retries = || {
+        let mut files = disk.files();
+        until(|| {
+            files = disk.files();
+            files.values().all(|bytes| !bytes.is_empty())
+        });
+        files
+    };
+    let files = between_retries();
     // What needs more waits, and whatever comes behind it; nothing is refused.
     let more = records(2, 2..=3, 1400);
     let appended = start(|done| log.append(more.clone(), done));
@@ -96,7 +105,7 @@ fn a_full_disk_is_waited_for_and_heals() {
     until_writer_waits(&wal);
     assert!(wal.is_full() && wal.failure().is_none());
     assert_eq!(all(&log), expected);
-    assert_eq!(disk.files(), files, "no half file, and the stamp stands");
+    assert_eq!(between_retries(), files, "no half file, and the stamp stands");
     disk.give_room();
     appended.recv_timeout(PATIENCE).unwrap().unwrap();
     voted.recv_timeout(PATIENCE).unwrap().unwrap();
