@@ -148,7 +148,7 @@ impl Lease {
         });
     }
 
-    /// Notes that this replica is about to vote for another one, and leads in no earlier term any more.
+    /// Notes that this replica is about to vote or campaign in `term`, which ends its lease of any earlier term.
     pub(super) fn note_vote(&self, term: u64) {
         self.say(term, |_| {});
     }

@@ -19,10 +19,10 @@ pub(super) type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
 pub(super) type Term = <LeaderId as openraft::vote::RaftLeaderId>::Committed;
 pub(super) type Vote = openraft::impls::Vote<LeaderId>;
 pub(super) type LogId = openraft::impls::LogId<Term>;
-pub(super) type LogEntry = Entry<Term, EntryPayload<Payload, u64, Home>>;
+pub(super) type LogEntry = Entry<Term, EntryPayload<Payload, Membership>>;
 pub(super) type Membership = openraft::Membership<u64, Home>;
-pub(super) type StoredMembership = openraft::StoredMembership<Term, u64, Home>;
-pub(super) type SnapshotMeta = openraft::storage::SnapshotMeta<Term, u64, Home>;
+pub(super) type StoredMembership = openraft::StoredMembership<Term, Membership>;
+pub(super) type SnapshotMeta = openraft::storage::SnapshotMeta<Term, Membership>;
 
 impl RaftTypeConfig for Consensus {
     type D = Payload;
@@ -32,8 +32,10 @@ impl RaftTypeConfig for Consensus {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
-    type Payload = EntryPayload<Payload, u64, Home>;
+    type Payload = EntryPayload<Payload, Membership>;
     type Entry = LogEntry;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Home>;
     type AsyncRuntime = openraft_rt_tokio::TokioRuntime;
     type Responder<T>
         = OneshotResponder<Self, T>

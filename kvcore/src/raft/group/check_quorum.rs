@@ -8,7 +8,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::VoteRequest;
 
 use super::{Group, LAG};
-use crate::raft::replication::cancel_safe::ask;
 use crate::raft::storage::offline::INITIAL;
 use crate::raft::types::{Vote, log_id};
 use crate::types::{Error, Result};
@@ -57,7 +56,7 @@ impl Group {
     pub async fn step_down(&self, term: u64) -> Result<bool> {
         let request =
             VoteRequest::new(Vote::new(term + 1, NOBODY), self.log.state().last.map(log_id));
-        let voted = ask(&self.raft, |raft| async move { raft.vote(request).await }).await;
+        let voted = self.raft.vote(request).await;
         self.wake();
         Ok(voted
             .map_err(|error| Error::internal("the replica has stopped").because(error))?

@@ -5,7 +5,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Group;
 use crate::raft::blocking::blocking;
-use crate::raft::replication::cancel_safe::ask;
 use crate::raft::storage::applied;
 use crate::raft::storage::log_store::Weight;
 use crate::types::Result;
@@ -66,8 +65,8 @@ impl Group {
         if purged.is_some_and(|purged| purged >= upto) {
             return Ok(());
         }
-        let trimmed = ask(&self.raft, |raft| async move {
-            let trigger = raft.trigger();
+        let trimmed = async {
+            let trigger = self.raft.trigger();
             if known.is_none_or(|known| known < upto) {
                 trigger.snapshot().await?;
             }
@@ -75,7 +74,7 @@ impl Group {
                 Some(upto) => trigger.purge_log(upto).await,
                 None => Ok(()),
             }
-        });
+        };
         trimmed.await.map_err(|fatal| self.stopped(fatal))
     }
 

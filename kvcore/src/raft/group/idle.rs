@@ -66,7 +66,7 @@ impl Group {
         let (members, last) = (&metrics.membership_config, metrics.last_applied?);
         let membership = members.membership();
         let settled = membership.get_joint_config().len() == 1
-            && membership.learner_ids().next().is_none()
+            && membership.non_write_voter_ids().next().is_none()
             && metrics.committed_membership_config.log_id() == members.log_id();
         let applied = metrics.last_log_index == Some(last.index)
             && metrics.cluster_committed == Some(last)

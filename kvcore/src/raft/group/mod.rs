@@ -31,7 +31,6 @@ use super::blocking::blocking;
 use super::config::config;
 use super::group_lock::Ended;
 use super::lease::Lease;
-use super::replication::cancel_safe::{Raft, ask};
 use super::replication::deferred::after;
 use super::replication::inbox::Inbox;
 use super::replication::network::Network;
@@ -42,7 +41,7 @@ use super::snapshot::staging::Staging;
 use super::storage::fault::Fault;
 use super::storage::generation::Generation;
 use super::storage::log_store::LogStore;
-use super::storage::state_machine::{Apply, Parts, StateMachine};
+use super::storage::state_machine::{Apply, Parts, Raft, StateMachine};
 use super::types::{Consensus, Home, Payload, Reply};
 use super::vote_hold::VoteHold;
 use crate::engine::Engine;
@@ -121,6 +120,7 @@ impl Group {
         let (fault, pins, progress) = (log.fault(), Pins::default(), Progress::new(&timers));
         let (generation, lease) = (Generation::default(), Lease::of(&timers));
         let parts = Parts {
+            log: log.clone(),
             tag,
             engine: engine.clone(),
             staging: staging.clone(),
@@ -225,7 +225,7 @@ impl Group {
             return Ok(());
         }
         let members = BTreeMap::from([(self.tag.replica.0, Home { node })]);
-        match ask(&self.raft, |raft| async move { raft.initialize(members).await }).await {
+        match self.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(_)) => Ok(()),
             Err(RaftError::Fatal(fatal)) => Err(self.stopped(fatal)),
         }
@@ -280,13 +280,13 @@ impl Group {
         W: Future<Output = Written> + Send + 'static,
     {
         self.quiescence.note_asked();
-        match ask(&self.raft, &write).await {
+        match write(self.raft.clone()).await {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal)))
                 if refusal.reason == ForwardReason::LeaseExpired
                     && let Ok(Ok(_)) =
                         tokio::time::timeout(self.lease(), self.read_index()).await =>
             {
-                ask(&self.raft, &write).await
+                write(self.raft.clone()).await
             }
             written => written,
         }
@@ -369,9 +369,7 @@ impl Group {
     /// `Internal` if the replica has stopped.
     pub async fn hand_over(&self, to: ReplicaId) -> Result<()> {
         self.quiescence.note_asked();
-        ask(&self.raft, |raft| async move { raft.trigger().transfer_leader(to.0).await })
-            .await
-            .map_err(|fatal| self.stopped(fatal))?;
+        self.raft.trigger().transfer_leader(to.0).await.map_err(|fatal| self.stopped(fatal))?;
         // It leads once it has all of the log, to which nothing more is added here.
         self.tell_all();
         Ok(())
@@ -401,7 +399,7 @@ impl Group {
     /// # Errors
     /// `Internal` if the replica has stopped.
     pub async fn campaign(&self) -> Result<()> {
-        let asked = ask(&self.raft, |raft| async move { raft.trigger().elect(true).await }).await;
+        let asked = self.raft.trigger().elect(true).await;
         // It may have followed quietly until now, and is to go on if it is elected.
         self.wake();
         asked.map_err(|fatal| self.stopped(fatal))

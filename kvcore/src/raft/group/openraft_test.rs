@@ -1,23 +1,16 @@
-//! Cases in which openraft needs a workaround.
+//! Behavior of openraft that distkv relies on.
+
+use futures::FutureExt;
 
 use super::*;
 
 #[tokio::test]
-async fn a_call_that_is_given_up_goes_on_if_the_core_has_stopped() {
-    let mut sites = three().await;
+async fn cancelling_a_call_to_a_stopping_core_does_not_affect_other_calls() {
+    let sites = three().await;
     let raft = sites[0].group().raft;
-    let give_up = || {
-        let ((go, may_go), (end, ended)) = (oneshot::channel(), oneshot::channel());
-        drop(ask(&raft, |_| async move { may_go.await.map(|()| end.send(())) }));
-        (go, ended)
-    };
-    let (go, ended) = give_up();
-    assert!(go.send(()).is_err(), "a running core does without whoever asks");
-    assert!(ended.await.is_err());
-    sites[0].stop().await;
-    let (go, ended) = give_up();
-    go.send(()).unwrap();
-    ended.await.unwrap();
+    assert!(raft.shutdown().now_or_never().is_none());
+    raft.shutdown().await.unwrap();
+    raft.with_raft_state(|_| ()).await.unwrap_err();
     close(sites).await;
 }
 

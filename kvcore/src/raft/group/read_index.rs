@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::Group;
 use crate::raft::lease::Held;
-use crate::raft::replication::cancel_safe::ask;
 use crate::types::{Error, Kind, Result};
 
 impl Group {
@@ -23,12 +22,7 @@ impl Group {
     pub async fn read_index(&self) -> Result<u64> {
         self.quiescence.note_asked();
         let begun = Instant::now();
-        let read =
-            ask(
-                &self.raft,
-                |raft| async move { raft.ensure_linearizable(ReadPolicy::ReadIndex).await },
-            );
-        let read = match read.await {
+        let read = match self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(read) => read,
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
                 return Err(self.not_leader());

@@ -29,7 +29,7 @@ impl Group {
         let membership = metrics.membership_config.membership();
         Voters {
             voters: membership.voter_ids().map(ReplicaId).collect(),
-            learners: membership.learner_ids().map(ReplicaId).collect(),
+            learners: membership.non_write_voter_ids().map(ReplicaId).collect(),
             joint: membership.get_joint_config().len() > 1,
         }
     }

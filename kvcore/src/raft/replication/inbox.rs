@@ -5,26 +5,22 @@
 //! `snapshot::staging` until all have arrived.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
-use parking_lot::Mutex;
 
-use super::cancel_safe::{Raft, ask};
 use super::progress::Progress;
 use super::quiescence::Quiescence;
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::snapshot::staging::Staging;
 use crate::raft::storage::log_store;
+use crate::raft::storage::state_machine::Raft;
 use crate::raft::types::{
-    Consensus, LogId, SnapshotMeta, StoredMembership, Vote, missing, position_from_wire,
-    position_to_wire, vote_from_wire, vote_to_wire,
+    Consensus, SnapshotMeta, StoredMembership, missing, position_from_wire, position_to_wire,
+    vote_from_wire, vote_to_wire,
 };
 use crate::raft::vote_hold::VoteHold;
 use crate::rpc::Answer;
@@ -32,10 +28,7 @@ use crate::rpc::message::{self, reply, request};
 use crate::types::{Error, Kind, Result};
 use crate::wal::{Position, Record, Tag};
 
-/// How long a heartbeat waits for openraft's answer before it is acknowledged without it.
-const HEARTBEAT_WAIT: Duration = Duration::from_millis(2);
-
-/// The door of one replica.
+/// Handles the Raft RPCs addressed to one replica.
 pub(crate) struct Inbox {
     tag: Tag,
     raft: Raft,
@@ -44,8 +37,6 @@ pub(crate) struct Inbox {
     lease: Lease,
     progress: Progress,
     vote_hold: VoteHold,
-    /// The vote and the last entry that openraft has acknowledged as durable.
-    durable: Arc<Mutex<Option<(Vote, LogId)>>>,
 }
 
 impl Inbox {
@@ -58,16 +49,7 @@ impl Inbox {
         progress: Progress,
         vote_hold: VoteHold,
     ) -> Inbox {
-        Inbox {
-            tag,
-            raft,
-            staging,
-            quiescence,
-            lease,
-            progress,
-            vote_hold,
-            durable: Arc::default(),
-        }
+        Inbox { tag, raft, staging, quiescence, lease, progress, vote_hold }
     }
 
     /// Takes one message; in order, as far as order matters.
@@ -90,51 +72,28 @@ impl Inbox {
         self.vote_hold.extend(hold_ms, || {
             request.vote.leader_id.term < self.raft.metrics().borrow_watched().current_term
         });
-        let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let (quiescence, progress) = (self.quiescence.clone(), self.progress.clone());
-        let (vote, durable) = (request.vote, self.durable.clone());
-        let claims_nothing_new = request.entries.is_empty()
-            && durable.lock().is_some_and(|(known, upto)| known == vote && previous <= Some(upto));
-        let heartbeat = claims_nothing_new.then(|| self.raft.clone());
-        let mut outcome = ask(&self.raft, |raft| async move { raft.append_entries(request).await });
+        let raft = self.raft.clone();
+        let mut outcome = Box::pin(async move { raft.append_entries(request).await });
         // The first poll puts the request into openraft's queue: here and now, hence in order.
         let early = (&mut outcome).now_or_never();
         Ok(Box::pin(async move {
-            let outcome = match (early, heartbeat) {
-                (Some(outcome), _) => outcome,
-                (None, None) => outcome.await,
-                (None, Some(raft)) => tokio::select! {
-                    biased;
-                    outcome = outcome => outcome,
-                    true = still_follows(&raft, vote) => Ok(AppendEntriesResponse::Success),
-                },
+            let outcome = match early {
+                Some(outcome) => outcome,
+                None => outcome.await,
             };
             let mut appended = message::Appended::default();
-            let outcome = outcome.map_err(stopped)?;
-            if !matches!(outcome, AppendEntriesResponse::HigherVote(_)) {
-                quiescence.note_heard();
-            }
-            match outcome {
-                AppendEntriesResponse::Success => {
+            match outcome.map_err(stopped)? {
+                Ok(matched) => {
+                    quiescence.note_heard();
                     progress.note_appended();
-                    let mut durable = durable.lock();
-                    if let Some(last) = last
-                        && durable.is_none_or(|known| known < (vote, last))
-                    {
-                        *durable = Some((vote, last));
-                    }
-                    appended.matched = last.as_ref().map(position_to_wire);
-                }
-                AppendEntriesResponse::PartialSuccess(matched) => {
                     appended.matched = matched.as_ref().map(position_to_wire);
                 }
-                AppendEntriesResponse::Conflict => {
-                    // What does not match is the entry in front of those that were sent. To name
-                    // another would send the leader's search for the last match astray.
-                    appended.conflict = previous.as_ref().map(position_to_wire);
+                Err(AppendError::Conflict { log_id, hint: _ }) => {
+                    quiescence.note_heard();
+                    appended.conflict = Some(position_to_wire(&log_id));
                 }
-                AppendEntriesResponse::HigherVote(vote) => {
+                Err(AppendError::HigherVote(vote)) => {
                     appended.higher_vote = Some(vote_to_wire(&vote));
                 }
             }
@@ -150,11 +109,11 @@ impl Inbox {
         // The target of a transfer campaigns in the term after that of the leader who chose it. So only a request for
         // the term after ours comes from the leader that we follow, and may override that leader's lease.
         let promised = self.quiescence.promised();
-        let followed = self.raft.metrics().borrow_watched().current_term;
-        let followed = followed.max(promised.map_or(0, |vote| vote.leader_id.term));
+        let current = self.raft.metrics().borrow_watched().vote;
+        let followed = current.leader_id.term.max(promised.map_or(0, |vote| vote.leader_id.term));
         let transfer =
             asked.transfer && followed.checked_add(1) == Some(request.vote.leader_id.term);
-        request.leadership_transfer = transfer;
+        request.leadership_transfer_from = transfer.then_some(current);
         if let Some(vote) = promised.filter(|_| !transfer) {
             let (vote, last) = (Some(vote_to_wire(&vote)), None);
             let voted = message::Voted { vote, granted: false, last };
@@ -163,14 +122,10 @@ impl Inbox {
         let vote_hold = self.vote_hold.clone();
         vote_hold.check(transfer)?;
         let (pre, lease, term) = (asked.pre, self.lease.clone(), request.vote.leader_id.term);
-        let voted = ask(&self.raft, |raft| async move {
-            match pre {
-                true => raft.pre_vote(request).await,
-                false => raft.vote(request).await,
-            }
-        });
+        let raft = self.raft.clone();
         Ok(Box::pin(async move {
-            let voted = voted.await.map_err(stopped)?;
+            let voted = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
+            let voted = voted.map_err(stopped)?;
             if voted.vote_granted && !pre {
                 lease.note_vote(term);
             }
@@ -190,10 +145,9 @@ impl Inbox {
             hand_over.leader,
             hand_over.last.as_ref().map(position_from_wire),
         );
-        let handed =
-            ask(&self.raft, |raft| async move { raft.handle_transfer_leader(request).await });
+        let raft = self.raft.clone();
         Ok(Box::pin(async move {
-            let outcome = handed.await.map_err(stopped)?;
+            let outcome = raft.handle_transfer_leader(request).await.map_err(stopped)?;
             Ok(reply::Body::HandedOver(message::HandedOver { accepted: outcome.is_ok() }))
         }))
     }
@@ -213,34 +167,11 @@ impl Inbox {
         Ok(Box::pin(async move {
             let staged = staging.complete(tag, install.transfer, install.chunks).await?;
             let snapshot = Snapshot { meta, snapshot: SnapshotData::Staged(staged) };
-            let installed =
-                ask(&raft, |raft| async move { raft.install_full_snapshot(vote, snapshot).await });
-            let installed = installed.await.map_err(stopped)?;
-            // openraft skips a snapshot whose entries it already has, and answers before they are synced. An empty append
-            // waits for that.
-            let empty = AppendEntriesRequest {
-                vote,
-                prev_log_id: None,
-                entries: Vec::new(),
-                leader_commit: None,
-            };
-            ask(&raft, |raft| async move { raft.append_entries(empty).await })
-                .await
-                .map_err(stopped)?;
+            let installed = raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
             let vote = Some(vote_to_wire(&installed.vote));
             Ok(reply::Body::SnapshotInstalled(message::SnapshotInstalled { vote }))
         }))
     }
-}
-
-/// Whether a heartbeat that is already in openraft's queue was accepted. openraft itself answers only when all earlier
-/// appends are synced, which would make every linearizable read wait for a slow disk. This query follows the heartbeat
-/// through the queue, so an unchanged vote means that the heartbeat has renewed the leader's lease.
-async fn still_follows(raft: &Raft, leader: Vote) -> bool {
-    tokio::time::sleep(HEARTBEAT_WAIT).await;
-    let vote =
-        ask(raft, |raft| async move { raft.with_raft_state(|state| *state.vote_ref()).await });
-    vote.await.is_ok_and(|vote| vote == leader)
 }
 
 fn stopped(error: impl std::error::Error + Send + Sync + 'static) -> Error {

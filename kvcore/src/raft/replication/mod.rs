@@ -5,11 +5,9 @@
 //! - `deferred` and `piggyback` reduce the number of appends.
 //! - `confirmer` batches leadership confirmations by peer.
 //! - `quiescence` stops heartbeats in idle groups.
-//! - `cancel_safe` wraps calls into openraft.
 //!
 //! May import `storage` and `snapshot`, but not `group`.
 
-pub(super) mod cancel_safe;
 pub(super) mod confirmer;
 pub(super) mod deferred;
 pub(super) mod inbox;

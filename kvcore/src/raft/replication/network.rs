@@ -14,8 +14,8 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::impls::EntryPayload;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use tokio::time::Instant;
@@ -32,8 +32,8 @@ use crate::raft::snapshot::{Chunks, Pins, SnapshotData, travelling};
 use crate::raft::storage::fault::Fault;
 use crate::raft::storage::log_store::{LogStore, record};
 use crate::raft::types::{
-    Consensus, Home, Payload, Term, Vote, position_from_wire, position_to_wire, vote_from_wire,
-    vote_to_wire,
+    Consensus, Home, Membership, Payload, Term, Vote, position_from_wire, position_to_wire,
+    vote_from_wire, vote_to_wire,
 };
 use crate::raft::vote_hold::VoteHold;
 use crate::rpc::message::{self, reply, request};
@@ -119,10 +119,7 @@ impl Target {
         }
     }
 
-    fn append(
-        &self,
-        request: AppendEntriesRequest<Consensus>,
-    ) -> Call<StreamAppendResult<Consensus>> {
+    fn append(&self, request: AppendEntriesRequest<Consensus>) -> Call<AppendResult<Consensus>> {
         if request
             .entries
             .first()
@@ -183,11 +180,14 @@ impl Target {
             };
             if let Some(vote) = &appended.higher_vote {
                 let vote = vote_from_wire(Some(vote)).map_err(|error| failed(&error))?;
-                return Ok(Err(StreamAppendError::HigherVote(vote)));
+                return Ok(Err(AppendError::HigherVote(vote)));
             }
             lease.note_heard(term, to, sent);
             if let Some(conflict) = &appended.conflict {
-                return Ok(Err(StreamAppendError::Conflict(position_from_wire(conflict))));
+                return Ok(Err(AppendError::Conflict {
+                    log_id: position_from_wire(conflict),
+                    hint: None,
+                }));
             }
             let matched = appended.matched.as_ref().map(position_from_wire);
             Ok(Ok(matched.or(last)))
@@ -200,7 +200,12 @@ impl Target {
         pre: bool,
         option: &RPCOption,
     ) -> Rpc<VoteResponse<Consensus>> {
-        self.vote_hold.check(request.leadership_transfer).map_err(|error| failed(&error))?;
+        let transfer = request.leadership_transfer_from.is_some();
+        self.vote_hold.check(transfer).map_err(|error| failed(&error))?;
+        if !pre {
+            // Followers stop honoring the lease of a leader that campaigns.
+            self.lease.note_vote(request.vote.leader_id.term);
+        }
         let answer = self.peer.call(
             request::Body::AskVote(message::AskVote {
                 group: self.group.number(),
@@ -208,7 +213,7 @@ impl Target {
                 vote: Some(vote_to_wire(&request.vote)),
                 last: request.last_log_id.as_ref().map(position_to_wire),
                 pre,
-                transfer: request.leadership_transfer,
+                transfer,
             }),
             option.hard_ttl(),
         );
@@ -226,7 +231,7 @@ impl Target {
     async fn send_snapshot(
         &self,
         vote: Vote,
-        snapshot: Snapshot<Term, u64, Home, SnapshotData>,
+        snapshot: Snapshot<Term, Membership, SnapshotData>,
     ) -> Result<SnapshotResponse<Consensus>, Error> {
         let SnapshotData::View(view) = snapshot.snapshot else {
             return Err(Error::internal("a received snapshot cannot be forwarded"));
@@ -327,21 +332,15 @@ impl RaftNetworkV2<Consensus> for Target {
         &mut self,
         request: AppendEntriesRequest<Consensus>,
         _option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Consensus>> {
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        Ok(match self.append(request).await? {
-            Ok(matched) if matched < last => AppendEntriesResponse::PartialSuccess(matched),
-            Ok(_) => AppendEntriesResponse::Success,
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+    ) -> Rpc<AppendResult<Consensus>> {
+        self.append(request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<Consensus>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<Consensus>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Consensus>> + OptionalSend + Unpin + 'static,
     {
@@ -379,7 +378,7 @@ impl RaftNetworkV2<Consensus> for Target {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<Term, u64, Home, SnapshotData>,
+        snapshot: Snapshot<Term, Membership, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Consensus>, StreamingError<Consensus>> {

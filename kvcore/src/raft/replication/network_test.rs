@@ -69,16 +69,18 @@ async fn a_stream_to_a_dead_replica_takes_a_request_and_ends_with_its_failure() 
 #[tokio::test]
 async fn an_append_that_was_overtaken_does_not_look_like_a_replica_that_has_lost_its_log() {
     let at = |index| log_id(Position { term: 1, index });
-    let (took, refused) =
-        (|index| Ok(Ok(Some(at(index)))), |index| Ok(Err(StreamAppendError::Conflict(at(index)))));
-    let heard = async |answers: Vec<_>| -> Vec<Rpc<StreamAppendResult<Consensus>>> {
+    let (took, refused) = (
+        |index| Ok(Ok(Some(at(index)))),
+        |index| Ok(Err(AppendError::Conflict { log_id: at(index), hint: None })),
+    );
+    let heard = async |answers: Vec<_>| -> Vec<Rpc<AppendResult<Consensus>>> {
         until_failure(futures::stream::iter(answers)).collect().await
     };
     let overtaken = heard(vec![took(36), refused(36), took(38)]).await;
     assert!(matches!(&overtaken[..], [Ok(Ok(_)), Err(RPCError::Network(_))]), "{overtaken:?}");
     // A search for the last entry that both have is none of that.
     let searched = heard(vec![refused(36), took(38)]).await;
-    assert!(matches!(&searched[..], [Ok(Err(StreamAppendError::Conflict(_)))]), "{searched:?}");
+    assert!(matches!(&searched[..], [Ok(Err(AppendError::Conflict { .. }))]), "{searched:?}");
     let later = heard(vec![took(36), refused(40)]).await;
     assert!(matches!(&later[..], [Ok(Ok(_)), Ok(Err(_))]), "{later:?}");
 }

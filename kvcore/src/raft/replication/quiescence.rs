@@ -1,7 +1,7 @@
 //! Quiescence: idle groups stop their heartbeats and timers.
 //!
-//! A leader sends several heartbeats a second and every replica ticks more often still. With
-//! hundreds of groups that is most of an idle node's work. In a quiescent group the ticks stop, and
+//! A leader sends several heartbeats a second. With hundreds of groups that is most of an idle
+//! node's work. In a quiescent group the heartbeat and election timers stop, and
 //! the leader's *node* sends one heartbeat for all its quiescent groups (driven by `node`;
 //! CockroachDB and TiKV do the same).
 //!
@@ -10,7 +10,7 @@
 //! - *Votes.* For `election_max` afterwards the replica votes for no other candidate, except in a
 //!   leadership transfer. Nor does the leader, for the same time after sending a request that all
 //!   replicas accepted.
-//! - *Elections.* A replica that hears nothing within its usual heartbeat timeout resumes ticking
+//! - *Elections.* A replica that hears nothing within its usual heartbeat timeout resumes its timer
 //!   and campaigns.
 //! - *Reads.* A quiescent leader has no lease, because a lease needs acknowledgements from the
 //!   replicas themselves. The first read or write contacts a quorum. Any request wakes the leader,
@@ -23,7 +23,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::cancel_safe::Raft;
+use crate::raft::storage::state_machine::Raft;
 use crate::raft::types::Vote;
 use crate::types::ReplicaId;
 use crate::types::config::Timers;
@@ -65,8 +65,7 @@ struct State {
 }
 
 impl Quiescence {
-    /// A replica that starts: it owes its vote to the leader whom it followed before, if any. That one may be reading by
-    /// its lease, of which openraft forgets over a restart that it was granted.
+    /// A starting replica. It refuses other candidates than the `promised` leader, whose lease may still be valid.
     pub(crate) fn new(
         replica: ReplicaId,
         raft: Raft,
@@ -134,8 +133,16 @@ impl Quiescence {
         let mut state = self.state.lock();
         if state.clock != Clock::Runs && such(state.clock) {
             state.clock = Clock::Runs;
-            self.quiet.store(false, Ordering::SeqCst);
-            self.raft.runtime_config().tick(true);
+            self.set_quiet(false);
+        }
+    }
+
+    /// Stops or resumes the heartbeat and election timers. Called with `state` locked.
+    fn set_quiet(&self, quiet: bool) {
+        // Setting a switch wakes the core, which a node heartbeat must not do.
+        if self.quiet.swap(quiet, Ordering::SeqCst) != quiet {
+            self.raft.runtime_config().tick(!quiet);
+            self.raft.runtime_config().elect(!quiet);
         }
     }
 
@@ -148,8 +155,7 @@ impl Quiescence {
         }
         state.heard = Some(heard);
         state.clock = clock;
-        self.quiet.store(true, Ordering::SeqCst);
-        self.raft.runtime_config().tick(false);
+        self.set_quiet(true);
     }
 
     /// When a quiescent follower resumes its election timer.

@@ -2,7 +2,7 @@
 
 use futures::{Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError};
-use openraft::raft::{StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendError, AppendResult};
 
 use super::network::Rpc;
 use crate::raft::types::Consensus;
@@ -14,14 +14,14 @@ use crate::types::{Error, Kind};
 /// if the other side dials meanwhile. That one is refused then, since the entries in front of it are missing, and
 /// openraft, which hears that they were taken, would conclude that the replica has lost them.
 pub(crate) fn until_failure(
-    answers: impl Stream<Item = Rpc<StreamAppendResult<Consensus>>>,
-) -> impl Stream<Item = Rpc<StreamAppendResult<Consensus>>> {
+    answers: impl Stream<Item = Rpc<AppendResult<Consensus>>>,
+) -> impl Stream<Item = Rpc<AppendResult<Consensus>>> {
     answers.scan((false, None), |(failed, taken), answer| {
         if *failed {
             return std::future::ready(None);
         }
         let answer = match answer {
-            Ok(Err(StreamAppendError::Conflict(at))) if *taken >= Some(at) => {
+            Ok(Err(AppendError::Conflict { log_id: at, .. })) if *taken >= Some(at) => {
                 Err(RPCError::Network(NetworkError::new(&overtaken())))
             }
             answer => answer,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use futures::{Stream, TryStreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::entry::RaftEntry;
 use openraft::impls::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -159,13 +159,47 @@ impl LogStore {
     fn portion(&self, from: u64, to: u64, go_on: bool) -> Result<Vec<LogEntry>> {
         let entries = self.read(from, to, APPLY_BYTES)?;
         match entries.first().map(|entry| entry.log_id.index) {
-            Some(found) if go_on && found != from => {
-                Err(Error::internal("log entries were purged before being applied")
-                    .with("index", from)
-                    .with("found", found))
-            }
+            Some(found) if go_on && found != from => Err(purged(from).with("found", found)),
             _ => Ok(entries),
         }
+    }
+
+    /// Reads entries lazily, [`APPLY_BYTES`] at a time.
+    pub(super) fn entries(
+        &self,
+        range: impl RangeBounds<u64>,
+    ) -> impl Stream<Item = io::Result<LogEntry>> {
+        let (first, to) = bounds(&range);
+        let portions = stream::try_unfold((self.clone(), first), move |(log, from)| async move {
+            let entries = log.portion(from, to, from != first);
+            let entries = entries.map_err(|error| log.fault.pass(error))?;
+            let Some(last) = entries.last() else { return Ok::<_, io::Error>(None) };
+            let next = last.log_id.index + 1;
+            Ok(Some((stream::iter(entries.into_iter().map(Ok)), (log, next))))
+        });
+        portions.try_flatten()
+    }
+
+    /// Restores the payloads that `entries_stream` left out, reading [`APPLY_BYTES`] at a time.
+    pub(super) fn with_payloads<T>(
+        self,
+        entries: impl Stream<Item = io::Result<(LogEntry, T)>>,
+    ) -> impl Stream<Item = io::Result<(LogEntry, T)>> {
+        let count = entries.size_hint().1.map_or(u64::MAX, |count| count as u64);
+        let mut loaded = Vec::<LogEntry>::new().into_iter();
+        entries.map(move |item| {
+            let (entry, extra) = item?;
+            if !matches!(&entry.payload, EntryPayload::Normal(Payload(bytes)) if bytes.is_empty()) {
+                return Ok((entry, extra));
+            }
+            let (index, same) = (entry.log_id.index, |read: &LogEntry| read.log_id == entry.log_id);
+            if let Some(read) = loaded.find(same) {
+                return Ok((read, extra));
+            }
+            let portion = self.read(index, index.saturating_add(count), APPLY_BYTES);
+            loaded = portion.map_err(|error| self.fault.pass(error))?.into_iter();
+            Ok((loaded.find(same).ok_or_else(|| self.fault.pass(purged(index)))?, extra))
+        })
     }
 
     pub(crate) fn vote(&self) -> Result<Option<Vote>> {
@@ -216,7 +250,8 @@ impl RaftLogReader<Consensus> for LogStore {
         self.read(from, to, usize::MAX).map_err(|error| self.fault.pass(error))
     }
 
-    /// What is to be applied; read as it is taken.
+    /// The entries to apply, without their payloads. openraft collects this stream, and the backlog may be as large as
+    /// the log. The state machine reads the payloads as it needs them: see [`with_payloads`](LogStore::with_payloads).
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -224,15 +259,12 @@ impl RaftLogReader<Consensus> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let (first, to) = bounds(&range);
-        let portions = stream::try_unfold((self.clone(), first), move |(log, from)| async move {
-            let entries = log.portion(from, to, from != first);
-            let entries = entries.map_err(|error| log.fault.pass(error))?;
-            let Some(last) = entries.last() else { return Ok::<_, io::Error>(None) };
-            let next = last.log_id.index + 1;
-            Ok(Some((stream::iter(entries.into_iter().map(Ok)), (log, next))))
-        });
-        portions.try_flatten()
+        self.entries(range).map_ok(|mut entry| {
+            if let EntryPayload::Normal(Payload(payload)) = &mut entry.payload {
+                *payload = Bytes::new();
+            }
+            entry
+        })
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -420,6 +452,10 @@ pub(crate) fn decode_position(bytes: &[u8]) -> Result<Position> {
 fn split_u64(bytes: &[u8]) -> Result<(u64, &[u8])> {
     let (number, rest) = bytes.split_first_chunk::<8>().ok_or_else(damaged)?;
     Ok((u64::from_le_bytes(*number), rest))
+}
+
+fn purged(index: u64) -> Error {
+    Error::internal("log entries were purged before being applied").with("index", index)
 }
 
 fn damaged() -> Error {

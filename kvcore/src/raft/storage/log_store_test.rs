@@ -16,7 +16,7 @@ use crate::raft::snapshot::SnapshotData;
 use crate::raft::snapshot::staging::Staging;
 use crate::raft::storage::generation::Generation;
 use crate::raft::storage::state_machine::{Builder, Parts, StateMachine};
-use crate::raft::types::{Home, SnapshotMeta, StoredMembership, Term};
+use crate::raft::types::{Membership, SnapshotMeta, StoredMembership, Term};
 use crate::types::{GroupId, PartitionId, ReplicaId};
 use crate::wal::{Options, Tag, Wal};
 
@@ -69,7 +69,7 @@ impl RaftStateMachine<Consensus> for Shipped {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> io::Result<Option<Snapshot<Term, u64, Home, SnapshotData>>> {
+    ) -> io::Result<Option<Snapshot<Term, Membership, SnapshotData>>> {
         self.0.get_current_snapshot().await
     }
 }
@@ -78,6 +78,7 @@ fn machine() -> Shipped {
     let engine = Arc::new(MemoryEngine::new(1 << 20));
     let staging = Staging::open(None, 1 << 20, 1 << 30, 1).unwrap();
     let parts = Parts {
+        log: LogStore::memory(Default::default()),
         tag: TAG,
         engine: engine.clone(),
         staging: staging.clone(),
@@ -232,21 +233,30 @@ async fn what_is_to_be_applied_is_read_as_it_is_taken() {
     {
         append(&mut log, (1..=12).map(large).collect()).await;
         let mut reader = log.clone();
-        let mut other = log.clone();
-        let entries: Vec<_> = other.entries_stream(..).await.try_collect().await.unwrap();
+        let other = log.clone();
+        // What openraft collects holds no payloads, and the state machine gets them all.
+        let backlog: Vec<_> = reader.entries_stream(..).await.try_collect().await.unwrap();
+        assert!(backlog.iter().all(|entry| record(entry.clone()).unwrap().payload.is_empty()));
+        let restored = || {
+            let backlog = stream::iter(backlog.clone()).map(|entry| Ok((entry, ())));
+            other.clone().with_payloads(backlog).map_ok(|(entry, ())| entry).try_collect::<Vec<_>>()
+        };
+        assert_eq!(restored().await.unwrap(), (1..=12).map(large).collect::<Vec<_>>());
+        let entries: Vec<_> = other.entries(..).try_collect().await.unwrap();
         assert_eq!(entries, (1..=12).map(large).collect::<Vec<_>>());
 
-        let mut entries = std::pin::pin!(reader.entries_stream(1..=12).await);
+        let mut entries = std::pin::pin!(reader.entries(1..=12));
         assert_eq!(entries.try_next().await.unwrap(), Some(large(1)));
         log.truncate_after(Some(log_id(at(1, 8)))).await.unwrap();
         let left: Vec<_> = entries.try_collect().await.unwrap();
         assert_eq!(left, (2..=8).map(large).collect::<Vec<_>>(), "all was read at once");
 
         // One that is gone is not passed over.
-        let mut entries = std::pin::pin!(other.entries_stream(1..=8).await);
+        let mut entries = std::pin::pin!(other.entries(1..=8));
         assert_eq!(entries.try_next().await.unwrap(), Some(large(1)));
         log.purge(log_id(at(1, 6))).await.unwrap();
         entries.try_collect::<Vec<_>>().await.unwrap_err();
+        restored().await.unwrap_err();
     }
 }
 

@@ -16,12 +16,12 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
+use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::impls::EntryPayload;
 use openraft::storage::{
     EntryResponder, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine, Snapshot,
 };
-use openraft::{OptionalSend, RaftLogReader, RaftTypeConfig};
 use tokio::sync::watch;
 use tracing::{Instrument, trace_span};
 
@@ -38,8 +38,8 @@ use crate::raft::snapshot::marker::Mark;
 use crate::raft::snapshot::staging::{Staged, Staging};
 use crate::raft::snapshot::{self, SnapshotData};
 use crate::raft::types::{
-    Consensus, LogEntry, LogId, Payload, Reply, SnapshotMeta, StoredMembership, Term, log_id,
-    position,
+    Consensus, LogEntry, LogId, Membership, Payload, Reply, SnapshotMeta, StoredMembership, Term,
+    log_id, position,
 };
 use crate::types::{Bug, Error, Kind, ReplicaId, Result, planted};
 use crate::wal::{Position, Tag};
@@ -87,6 +87,8 @@ pub trait Apply: Send + Sync + 'static {
 pub(crate) struct Parts {
     pub(crate) tag: Tag,
     pub(crate) engine: Arc<dyn Engine>,
+    /// Supplies the payloads of the entries to apply.
+    pub(crate) log: LogStore,
     pub(crate) staging: Staging,
     pub(crate) apply: Box<dyn Apply>,
     pub(crate) fault: Fault,
@@ -97,6 +99,9 @@ pub(crate) struct Parts {
     /// Turns true when the replica is to stop, whatever it waits for.
     pub(crate) stop: watch::Receiver<bool>,
 }
+
+/// A handle to one replica's openraft core.
+pub(in crate::raft) type Raft = openraft::Raft<Consensus, StateMachine>;
 
 /// One replica's state: an [`Apply`] over its part of the engine.
 pub struct StateMachine {
@@ -188,7 +193,7 @@ impl StateMachine {
         let next = |position: Option<u64>| position.map_or(0, |index| index + 1);
         let from = next(self.position().map(|at| at.index));
         let to = next(log.read_committed().await?.map(|id| id.index)).max(from);
-        let entries = log.entries_stream(from..to).await;
+        let entries = log.entries(from..to);
         let entries = entries.map_ok(|entry| (entry, None));
         self.apply(std::pin::pin!(entries)).await
     }
@@ -360,10 +365,11 @@ impl RaftStateMachine<Consensus> for StateMachine {
         Ok((self.applied.position.map(log_id), membership))
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> io::Result<()>
+    async fn apply<Strm>(&mut self, entries: Strm) -> io::Result<()>
     where
         Strm: futures::Stream<Item = io::Result<EntryResponder<Consensus>>> + Unpin + OptionalSend,
     {
+        let mut entries = std::pin::pin!(self.parts.log.clone().with_payloads(entries));
         loop {
             let run = next_run(&mut entries).await?;
             if run.is_empty() {
@@ -427,8 +433,7 @@ impl RaftStateMachine<Consensus> for StateMachine {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> io::Result<Option<Snapshot<Term, u64, <Consensus as RaftTypeConfig>::Node, SnapshotData>>>
-    {
+    ) -> io::Result<Option<Snapshot<Term, Membership, SnapshotData>>> {
         // There is nothing stored to look up: any view of now is a snapshot, and newer is better.
         let (meta, view) = self.view().map_err(|error| self.parts.fault.pass(error))?;
         if meta.last_log_id.is_none() {
@@ -444,9 +449,7 @@ pub struct Builder(Option<io::Result<(SnapshotMeta, SnapshotData)>>);
 impl RaftSnapshotBuilder<Consensus> for Builder {
     type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(
-        &mut self,
-    ) -> io::Result<Snapshot<Term, u64, <Consensus as RaftTypeConfig>::Node, SnapshotData>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot<Term, Membership, SnapshotData>> {
         let built = self.0.take();
         let (meta, snapshot) =
             built.unwrap_or_else(|| Err(io::Error::other("snapshot already built")))?;

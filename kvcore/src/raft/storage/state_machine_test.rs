@@ -32,6 +32,7 @@ fn try_open_at(replica: u64, engine: &Arc<dyn Engine>, staging: &Staging) -> Res
     // Nobody stops it.
     std::mem::forget(stop);
     let parts = Parts {
+        log: LogStore::memory(Default::default()),
         tag: tag(replica),
         engine: engine.clone(),
         staging: staging.clone(),
