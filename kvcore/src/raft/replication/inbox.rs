@@ -110,10 +110,11 @@ impl Inbox {
         // the term after ours comes from the leader that we follow, and may override that leader's lease.
         let promised = self.quiescence.promised();
         let current = self.raft.metrics().borrow_watched().vote;
-        let followed = current.leader_id.term.max(promised.map_or(0, |vote| vote.leader_id.term));
-        let transfer =
-            asked.transfer && followed.checked_add(1) == Some(request.vote.leader_id.term);
-        request.leadership_transfer_from = transfer.then_some(current);
+        // Just after a start, the metrics may not show the stored vote yet.
+        let followed = promised.filter(|vote| *vote > current).unwrap_or(current);
+        let transfer = asked.transfer
+            && followed.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+        request.leadership_transfer_from = transfer.then_some(followed);
         if let Some(vote) = promised.filter(|_| !transfer) {
             let (vote, last) = (Some(vote_to_wire(&vote)), None);
             let voted = message::Voted { vote, granted: false, last };
