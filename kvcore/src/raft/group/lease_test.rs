@@ -165,7 +165,7 @@ async fn who_has_followed_a_leader_before_it_was_restarted_votes_for_no_other_at
             .await;
     sites[follower].pool = pool;
     sites[follower].start().await;
-    let ask = |transfer| {
+    let ask = |transfer: bool| {
         request::Body::AskVote(crate::rpc::message::AskVote {
             group: GROUP.number(),
             to: sites[follower].replica.0,
@@ -175,7 +175,7 @@ async fn who_has_followed_a_leader_before_it_was_restarted_votes_for_no_other_at
                 committed: false,
             }),
             last: Some(crate::rpc::message::Position { term: 1_000_000, index: 1_000_000 }),
-            pre: true,
+            pre: !transfer,
             transfer,
         })
     };
