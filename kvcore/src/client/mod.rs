@@ -53,6 +53,7 @@ pub use scan::{Pair, Query, Scan, behind, key_range};
 pub use transaction::Transaction;
 pub use waiter::{Sending, Waiter};
 #[doc(hidden)]
+pub(crate) use watch::WatchLimits;
 pub use watch::rewrite_cursor;
 pub use watch::{Event, Watch, WatchQuery};
 pub use way::Way;

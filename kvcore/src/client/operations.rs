@@ -17,7 +17,7 @@ use super::waiter::{Sending, Waiter};
 use super::way::Way;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::types::{
-    Budget, Change, Command, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome,
+    Budget, Change, Command, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome, Owner,
     PartitionId, Result, Revision, Seam, SessionId,
 };
 
@@ -63,7 +63,7 @@ impl Attempt {
 
     pub(super) fn command(self, mutation: Mutation) -> Command {
         let Attempt { session, sequence, lowest_unanswered, not_after_ms } = self;
-        Command { session, sequence, lowest_unanswered, not_after_ms, mutation }
+        Command { session, sequence, lowest_unanswered, not_after_ms, owner: Owner::NONE, mutation }
     }
 }
 
@@ -161,8 +161,8 @@ impl Client {
         Client { way, batcher: Batcher::default(), background: Arc::default(), ..self.clone() }
     }
 
-    /// As [`by`](Client::by) without its allocations, for a client that only reads: it shares the batches of puts.
-    pub fn reading_by(&self, way: Way) -> Client {
+    /// As [`by`](Client::by) without its allocations: it shares the batches of puts and the polls of watches.
+    pub fn sharing_by(&self, way: Way) -> Client {
         Client { way, ..self.clone() }
     }
 

@@ -87,6 +87,8 @@ pub struct Scan {
     /// None before it has begun.
     parts: Option<Vec<Part>>,
     left: u64,
+    /// The bytes that may wait to be merged. Read when the scan begins.
+    pub(super) read_ahead: usize,
     most: usize,
     places: Arc<Semaphore>,
     /// The number of the weakest consistency that was met.
@@ -135,7 +137,17 @@ impl Scan {
         let left = query.limit.unwrap_or(u64::MAX);
         let places = Arc::new(Semaphore::new(AT_ONCE));
         let (parts, weakest, forgotten) = (None, None, Vec::new());
-        Scan { client, query, parts, left, most: 0, places, weakest, forgotten }
+        Scan {
+            client,
+            query,
+            parts,
+            left,
+            read_ahead: WAITING,
+            most: 0,
+            places,
+            weakest,
+            forgotten,
+        }
     }
 
     /// How what was handed over so far was read: as was asked for, or better; the weakest, if not all of it in the
@@ -184,7 +196,8 @@ impl Scan {
         // If one of these splits later, the nodes merge the pages of its leaves.
         let layout = self.client.layout(self.query.timeout).await?;
         let partitions = layout.count();
-        self.most = (WAITING / usize::from(partitions)).clamp(LEAST_PAGE, limits::PAGE_BYTES);
+        self.most =
+            (self.read_ahead / usize::from(partitions)).clamp(LEAST_PAGE, limits::PAGE_BYTES);
         let part = |partition| Part {
             partition,
             divisor: layout.divisor(partition),

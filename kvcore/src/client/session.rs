@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::retry::LONGEST;
-use crate::types::{Command, Mutation, PartitionId, Seam, SessionId, limits};
+use crate::types::{Command, Mutation, Owner, PartitionId, Seam, SessionId, limits};
 
 /// How much longer than the call itself a partition recognizes its retries. It also makes up for
 /// clocks that differ between client and leader.
@@ -119,6 +119,7 @@ impl Session {
             sequence,
             lowest_unanswered,
             not_after_ms: self.0.now_ms(partition).saturating_add(patience_ms),
+            owner: Owner::NONE,
             mutation,
         };
         UnderWay { session: self.clone(), command, patience_ms }

@@ -164,7 +164,8 @@ impl Partition {
         Ok((revision != wanted).then_some(refused))
     }
 
-    fn change(&mut self, mutation: &Mutation<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
+    fn change(&mut self, command: &Command<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
+        let Command { mutation, owner, .. } = command;
         let closed = self.restore.in_progress() && mutation.accesses().next().is_some();
         if closed || self.locks.blocks(mutation.accesses()) {
             return Ok(Outcome::Contended);
@@ -186,7 +187,7 @@ impl Partition {
             Mutation::Commit { part, votes, .. } => self.commit(part, votes.as_deref(), batch),
             Mutation::Prepare { attempt, part } => self.prepare(*attempt, part, batch),
             Mutation::Complete { steps } => self.complete(steps, batch),
-            Mutation::Coordinate(command) => self.coordinate(command, batch),
+            Mutation::Coordinate(command) => self.coordinate(command, *owner, batch),
         }
     }
 
@@ -247,7 +248,7 @@ impl Partition {
             return Ok(Outcome::Sealed);
         }
         if !command.mutation.has_session() {
-            return self.change(&command.mutation, batch);
+            return self.change(command, batch);
         }
         self.sessions.forget(command, batch)?;
         match self.sessions.judge(command, self.header.time_ms) {
@@ -260,7 +261,7 @@ impl Partition {
             }
             Verdict::Fresh => {}
         }
-        let outcome = self.change(&command.mutation, batch)?;
+        let outcome = self.change(command, batch)?;
         if !matches!(outcome, Outcome::Contended) {
             self.sessions.remember(command, outcome.clone(), batch)?;
         }

@@ -26,6 +26,7 @@ impl Bench {
     fn command(&mut self, mutation: Mutation) -> Command {
         self.sequence += 1;
         Command {
+            owner: Default::default(),
             session: SessionId(1),
             sequence: self.sequence,
             lowest_unanswered: 1,
@@ -279,6 +280,7 @@ fn level_1_sustains_500_new_sessions_a_second_and_recognizes_their_retries() {
     let mut bench = Bench::new();
     let mut second = |level, now: u64, of: u64| {
         let command = |nth| Command {
+            owner: Default::default(),
             session: SessionId(of * 500 + nth),
             sequence: 1,
             lowest_unanswered: 1,

@@ -29,7 +29,7 @@ pub(super) struct Entry<B = Bytes> {
     pub(super) stamp: Option<Stamp>,
 }
 
-/// Follows the commands of an entry with a stamp: the stamp, and the expiries of transactions by command index.
+/// Ends an entry with a stamp: the stamp, and the expiries of transactions by command index.
 type Trailer<E> = (Stamp, Vec<(u32, E)>);
 
 impl<B: AsRef<[u8]> + Serialize> Entry<B> {
@@ -43,7 +43,11 @@ impl<B: AsRef<[u8]> + Serialize> Entry<B> {
             0 => bytes.push(format),
             level => bytes.extend([WITH_LEVEL, level]),
         }
-        let encoded = postcard::to_extend(self, bytes).and_then(|bytes| match self.stamp {
+        let mut owned = self.commands.iter().filter(|_| self.level >= level::OWNERS);
+        let encoded = postcard::to_extend(self, bytes).and_then(|bytes| {
+            owned.try_fold(bytes, |bytes, command| postcard::to_extend(&command.owner, bytes))
+        });
+        let encoded = encoded.and_then(|bytes| match self.stamp {
             None => Ok(bytes),
             Some(stamp) => {
                 let expiries = (0..)
@@ -77,9 +81,13 @@ impl<'a> Entry<&'a [u8]> {
             }
         };
         let corrupt = || Error::new(Kind::Corruption, "log entry does not parse");
-        let (entry, trailer) =
+        let (entry, mut trailer) =
             postcard::take_from_bytes(rest).map_err(|error| corrupt().because(error))?;
         let mut entry = Entry { level, ..entry };
+        for command in entry.commands.iter_mut().filter(|_| level >= level::OWNERS) {
+            (command.owner, trailer) =
+                postcard::take_from_bytes(trailer).map_err(|error| corrupt().because(error))?;
+        }
         if level >= level::COORDINATION && !trailer.is_empty() {
             let (stamp, all): Trailer<Expiries> =
                 postcard::from_bytes(trailer).map_err(|error| corrupt().because(error))?;

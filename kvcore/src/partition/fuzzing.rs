@@ -16,14 +16,14 @@ pub type Rewrite = fn(&[u8]) -> Result<Bytes>;
 pub const RECORDS: [Rewrite; 12] = [
     |bytes| Entry::decode(bytes)?.encode(),
     rewrite::<apply::Header>,
-    rewrite::<sessions::Header>,
-    rewrite::<sessions::Record>,
+    rewrite_owned::<sessions::Header>,
+    rewrite_owned::<sessions::Record>,
     |bytes| Ok(transactions::apply::Record::decode(bytes)?.encode()?.into()),
     rewrite::<elapsed::Elapsed>,
     rewrite::<expiry::apply::Record>,
-    rewrite::<expiry::LeaseState>,
+    rewrite_owned::<expiry::LeaseState>,
     rewrite::<watch::apply::Header>,
-    rewrite::<(Filter, u64)>,
+    rewrite_owned::<(Filter, u64)>,
     |bytes| {
         let changes = watch::apply::changes(bytes)?;
         Ok(changes.iter().map(records::encode).collect::<Result<Vec<_>>>()?.concat().into())
@@ -35,4 +35,9 @@ fn rewrite<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Bytes> {
     let damaged = |error| Error::new(Kind::Corruption, "the record does not parse").because(error);
     let record: T = postcard::from_bytes(bytes).map_err(damaged)?;
     postcard::to_stdvec(&record).map(Bytes::from).map_err(damaged)
+}
+
+fn rewrite_owned<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Bytes> {
+    let (record, owner) = records::decode_owned::<T>(bytes)?;
+    records::encode_owned(&record, owner).map(Bytes::from)
 }

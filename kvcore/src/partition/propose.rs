@@ -20,7 +20,7 @@ use super::entry::Entry;
 use super::log_time::Calendar;
 use crate::raft::{Group, Reply};
 use crate::types::level::{self, FeatureLevel};
-use crate::types::{Command, Error, Kind, Outcome, Result};
+use crate::types::{Budget, Command, Error, Kind, Outcome, Result, Room};
 
 /// Commands that may wait; beyond that the caller is told to come later.
 const QUEUE: usize = 4096;
@@ -41,6 +41,7 @@ struct Waiting {
     command: Command,
     answer: oneshot::Sender<Result<Outcome>>,
     held: Held,
+    _share: Room,
 }
 
 /// A place in the queue. It is empty once the command went into an entry, or its caller gave up
@@ -70,7 +71,7 @@ struct Gathered {
 
 impl Gathered {
     fn add(&mut self, place: &Place) {
-        let Some(Waiting { command, answer, held }) = place.lock().take() else { return };
+        let Some(Waiting { command, answer, held, .. }) = place.lock().take() else { return };
         self.bytes += command.mutation.weight();
         self.timed |= command.mutation.is_timed();
         self.commands.push(command);
@@ -96,6 +97,8 @@ pub(super) type Paused = oneshot::Sender<()>;
 /// The queue in front of a partition's log. Dropping it ends its task once what waits is done.
 pub(super) struct Proposer {
     queue: mpsc::Sender<Place>,
+    /// Counts the waiting commands of each owner.
+    shares: Budget,
     pauses: mpsc::Sender<Pause>,
     level: Arc<AtomicU8>,
 }
@@ -106,7 +109,7 @@ impl Proposer {
         let level = Arc::<AtomicU8>::default();
         let (pauses, requested) = mpsc::channel(1);
         tokio::spawn(run(group, calendar, stamper, level.clone(), waiting, requested));
-        Proposer { queue, pauses, level }
+        Proposer { queue, shares: Budget::new(QUEUE), pauses, level }
     }
 
     /// Keeps new commands waiting in the queue, until a deadline at most. Returns once the entries in flight are applied;
@@ -134,15 +137,16 @@ impl Proposer {
 
     /// As [`propose`](Proposer::propose), but the command's own refusal is an outcome.
     pub(super) async fn submit(&self, command: Command, held: Held) -> Result<Outcome> {
+        let full = || {
+            let message = "the partition has too many commands waiting; retry later";
+            Error::new(Kind::Overloaded, message).with("limit", QUEUE)
+        };
+        let _share = self.shares.take_for(command.owner, 1).map_err(|_| full())?;
         let (tell, answer) = oneshot::channel();
-        let place = Arc::new(Mutex::new(Some(Waiting { command, answer: tell, held })));
+        let place = Arc::new(Mutex::new(Some(Waiting { command, answer: tell, held, _share })));
         let _claim = Claim(place.clone());
         self.queue.try_send(place).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => Error::new(
-                Kind::Overloaded,
-                "the partition has too many commands waiting; retry later",
-            )
-            .with("limit", QUEUE),
+            mpsc::error::TrySendError::Full(_) => full(),
             mpsc::error::TrySendError::Closed(_) => {
                 Error::new(Kind::Unavailable, "the replica is shutting down")
             }

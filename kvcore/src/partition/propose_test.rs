@@ -74,6 +74,7 @@ async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
 fn command(sequence: u64) -> Command {
     let value = Bytes::from(vec![0; ENTRY_BYTES]);
     Command {
+        owner: Default::default(),
         session: SessionId(1),
         sequence,
         lowest_unanswered: 1,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{Family, Item, Measure, View};
-use crate::types::{Error, Kind, Result, limits};
+use crate::types::{Error, Kind, Owner, Result, limits};
 
 /// Records that are read at once.
 const PAGE: usize = 1024;
@@ -25,6 +25,16 @@ pub(super) fn decode_or_default<T: for<'a> Deserialize<'a> + Default>(
     stored: Option<Bytes>,
 ) -> Result<T> {
     stored.map_or_else(|| Ok(T::default()), |bytes| decode(&bytes))
+}
+
+/// Encodes a record, followed by its owner if it has one.
+pub(super) fn encode_owned(record: &impl Serialize, owner: Owner) -> Result<Vec<u8>> {
+    if owner == Owner::NONE { encode(record) } else { encode(&(record, owner)) }
+}
+
+pub(super) fn decode_owned<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, Owner)> {
+    let (record, rest) = postcard::take_from_bytes(bytes).map_err(corrupt)?;
+    Ok((record, if rest.is_empty() { Owner::NONE } else { decode(rest)? }))
 }
 
 pub(super) fn corrupt(error: postcard::Error) -> Error {

@@ -28,7 +28,8 @@ use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
 use crate::types::transaction::{Access, AttemptId};
 use crate::types::{
-    Consistency, Error, GroupId, Kind, Limits, NodeId, PartitionId, ReplicaId, Result, Seam, limits,
+    Consistency, Error, GroupId, Kind, Limits, NodeId, Owner, PartitionId, ReplicaId, Result, Seam,
+    limits,
 };
 use crate::wal::Tag;
 
@@ -257,7 +258,7 @@ impl Replica {
                 let priority = self.new_priority();
                 let _release = self.reservations.release_on_drop(priority);
                 let footprint = keys.iter().map(|key| Access::Read(key)).collect();
-                self.reservations.add(priority, Arc::new(footprint), TURN_WAIT);
+                self.reservations.add(Owner::NONE, priority, Arc::new(footprint), TURN_WAIT);
                 let view = self
                     .locks
                     .wait(Instant::now() + TURN_WAIT, || self.group.look(unlocked).transpose());

@@ -8,15 +8,20 @@
 //! agree. (This follows Ongaro's thesis, section 6.3, with deadlines instead of eviction.)
 //!
 //! Sessions, responses per session and total response bytes are limited. A command that would
-//! exceed a limit is rejected: a response that a retry may need is never evicted.
+//! exceed a limit, or its owner's share of one, is rejected: a response that a retry may need is never evicted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::records::{decode_owned, encode_owned};
 use crate::engine::{Batch, Family, View, keys};
 use crate::types::level::{self, FeatureLevel};
-use crate::types::{Command, Error, GroupId, Kind, Outcome, Result, SessionId, limits};
+use crate::types::share::is_within_share;
+use crate::types::transaction::Votes;
+use crate::types::{
+    Command, Error, GroupId, Kind, Mutation, Outcome, Owner, Result, SessionId, Shares, limits,
+};
 
 /// The number under which a session's header is stored; commands count from 1.
 const HEADER: u64 = 0;
@@ -41,6 +46,8 @@ pub(super) enum Verdict {
 pub(super) struct Record {
     not_after_ms: u64,
     outcome: Outcome,
+    #[serde(skip)]
+    owner: Owner,
 }
 
 impl Record {
@@ -67,6 +74,8 @@ pub(super) struct Header {
 #[derive(Default)]
 struct Session {
     header: Header,
+    /// The owner of its stored header, if it has one.
+    owner: Owner,
     /// How many of its answers are kept.
     answers: usize,
 }
@@ -91,8 +100,10 @@ pub(super) struct Sessions {
     pub(super) level: FeatureLevel,
     /// When what is forgotten; a session as a whole under the number of its header.
     deadlines: BTreeSet<(u64, SessionId, u64)>,
-    /// What all answers weigh.
-    bytes: usize,
+    /// What the answers weigh.
+    bytes: Shares,
+    /// Counts the stored headers that have an owner.
+    headers: Shares,
 }
 
 impl Sessions {
@@ -107,7 +118,8 @@ impl Sessions {
             answers: BTreeMap::new(),
             level: 0,
             deadlines: BTreeSet::new(),
-            bytes: 0,
+            bytes: Shares::default(),
+            headers: Shares::default(),
         }
     }
 
@@ -116,7 +128,7 @@ impl Sessions {
         self.known.clear();
         self.answers.clear();
         self.deadlines.clear();
-        self.bytes = 0;
+        (self.bytes, self.headers) = Default::default();
         let mut range = keys::session_range(self.group);
         loop {
             let page = view.scan(Family::Meta, range.clone(), false, PAGE, usize::MAX)?;
@@ -126,17 +138,17 @@ impl Sessions {
                 let (id, sequence) = keys::parse_session(&key).ok_or_else(damaged)?;
                 let session = self.known.entry(id).or_default();
                 if sequence == HEADER {
-                    let stored: Header =
-                        postcard::from_bytes(&value).map_err(|error| damaged().because(error))?;
+                    let (stored, owner) = decode_owned::<Header>(&value)?;
+                    session.set_owner(owner, &mut self.headers);
                     session.header.lowest = stored.lowest;
                     session.outlasts(stored.not_after_ms);
                     continue;
                 }
-                let record: Record =
-                    postcard::from_bytes(&value).map_err(|error| damaged().because(error))?;
+                let (record, owner) = decode_owned(&value)?;
+                let record = Record { owner, ..record };
                 self.deadlines.insert((record.not_after_ms, id, sequence));
                 session.outlasts(record.not_after_ms);
-                self.bytes += record.weight();
+                self.bytes.add(record.owner, record.weight());
                 session.answers += 1;
                 self.answers.insert((id, sequence), record);
             }
@@ -164,9 +176,12 @@ impl Sessions {
             true => (limits::MANY_SESSIONS_PER_PARTITION, 2 * self.room.bytes),
             false => (self.room.sessions, self.room.bytes),
         };
-        let full = self.bytes >= bytes;
+        let full = self.bytes.total() >= bytes
+            || self.bytes.would_exceed(command.owner, answer_weight(&command.mutation), bytes);
         match self.known.get(&command.session) {
-            None if self.known.len() >= sessions || full => Verdict::Refused(Kind::Overloaded),
+            None if full || !self.admits_session(command.owner, sessions) => {
+                Verdict::Refused(Kind::Overloaded)
+            }
             None => Verdict::Fresh,
             Some(session) => match self.answers.get(&(command.session, command.sequence)) {
                 Some(record) => Verdict::Known(record.outcome.clone()),
@@ -182,6 +197,12 @@ impl Sessions {
         }
     }
 
+    fn admits_session(&self, owner: Owner, limit: usize) -> bool {
+        // An upper bound on its sessions, each of which has a stored header or an answer.
+        let held = self.headers.held(owner) + self.bytes.held(owner) / ANSWER;
+        is_within_share(held, self.known.len() + 1, limit)
+    }
+
     /// Forgets the answers that the session says it has: with every command, for one that finds no room
     /// may make some.
     pub(super) fn forget<B>(&mut self, command: &Command<B>, batch: &mut Batch) -> Result<()> {
@@ -192,10 +213,12 @@ impl Sessions {
             return Ok(());
         };
         session.header.lowest = lowest;
-        batch.put(Family::Meta, keys::session(self.group, id, HEADER), encode(&session.header)?);
+        session.set_owner(command.owner, &mut self.headers);
+        let header = encode_owned(&session.header, command.owner)?;
+        batch.put(Family::Meta, keys::session(self.group, id, HEADER), header);
         for ((_, sequence), record) in self.answers.extract_if((id, 0)..(id, lowest), |_, _| true) {
             session.answers -= 1;
-            self.bytes -= record.weight();
+            self.bytes.remove(record.owner, record.weight());
             self.deadlines.remove(&(record.not_after_ms, id, sequence));
             batch.delete(Family::Meta, keys::session(self.group, id, sequence));
         }
@@ -215,10 +238,11 @@ impl Sessions {
         session.outlasts(command.not_after_ms);
         self.deadlines.insert((session.header.not_after_ms, id, HEADER));
         self.forget(command, batch)?;
-        let record = Record { not_after_ms: command.not_after_ms, outcome };
-        batch.put(Family::Meta, keys::session(self.group, id, command.sequence), encode(&record)?);
+        let record = Record { not_after_ms: command.not_after_ms, outcome, owner: command.owner };
+        let stored = encode_owned(&record, record.owner)?;
+        batch.put(Family::Meta, keys::session(self.group, id, command.sequence), stored);
         self.deadlines.insert((record.not_after_ms, id, command.sequence));
-        self.bytes += record.weight();
+        self.bytes.add(record.owner, record.weight());
         self.known.entry(id).or_default().answers += 1;
         self.answers.insert((id, command.sequence), record);
         Ok(())
@@ -234,10 +258,12 @@ impl Sessions {
             batch.delete(Family::Meta, keys::session(self.group, id, sequence));
             if sequence == HEADER {
                 // Its answers expire no later, so this loop removes them as well.
-                self.known.remove(&id);
+                if let Some(mut session) = self.known.remove(&id) {
+                    session.set_owner(Owner::NONE, &mut self.headers);
+                }
             } else if let Some(record) = self.answers.remove(&(id, sequence)) {
                 self.known.entry(id).and_modify(|session| session.answers -= 1);
-                self.bytes -= record.weight();
+                self.bytes.remove(record.owner, record.weight());
             }
         }
     }
@@ -254,14 +280,30 @@ pub(super) fn untimely<B>(command: &Command<B>, now_ms: u64) -> Option<Kind> {
 }
 
 impl Session {
+    fn set_owner(&mut self, owner: Owner, headers: &mut Shares) {
+        if owner != self.owner {
+            headers.remove(self.owner, (self.owner != Owner::NONE).into());
+            headers.add(owner, (owner != Owner::NONE).into());
+            self.owner = owner;
+        }
+    }
+
     fn outlasts(&mut self, not_after_ms: u64) {
         self.header.not_after_ms = self.header.not_after_ms.max(not_after_ms);
     }
 }
 
-fn encode(value: &impl Serialize) -> Result<Vec<u8>> {
-    postcard::to_stdvec(value)
-        .map_err(|error| Error::internal("session record cannot be encoded").because(error))
+/// The most that the answer to a mutation weighs.
+fn answer_weight<B>(mutation: &Mutation<B>) -> usize {
+    let parts = match mutation {
+        Mutation::Batch { changes } => changes.len(),
+        Mutation::Commit { part, votes, .. } => match votes.as_deref() {
+            Some(Votes::Prepared { results, .. }) => results.len(),
+            _ => part.writes.len(),
+        },
+        _ => 0,
+    };
+    ANSWER + parts * ANSWER_PART
 }
 
 fn damaged() -> Error {

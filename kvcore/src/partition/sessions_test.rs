@@ -8,6 +8,7 @@ const GROUP: GroupId = GroupId::Partition(PartitionId(3));
 
 fn command(sequence: u64, lowest: u64, not_after_ms: u64) -> Command {
     Command {
+        owner: Default::default(),
         session: SessionId(1),
         sequence,
         lowest_unanswered: lowest,
@@ -110,7 +111,7 @@ fn answers_are_bounded_in_bytes_whosever_they_are() {
     // The last answer may be larger than what is left.
     let outcomes = vec![answer(7); 10_000];
     sessions.remember(&other(1, 1), Outcome::Batch { outcomes }, &mut batch).unwrap();
-    assert_eq!(sessions.bytes, 4 * ANSWER + 10_000 * ANSWER_PART);
+    assert_eq!(sessions.bytes.total(), 4 * ANSWER + 10_000 * ANSWER_PART);
     let engine = MemoryEngine::new(1 << 20);
     engine.write(&batch).unwrap();
     let mut restarted = narrow(9, 9, 4);
@@ -128,10 +129,10 @@ fn answers_are_bounded_in_bytes_whosever_they_are() {
         for fresh in [&stranger, &other(2, 2), &command(4, 2, 200)] {
             assert_eq!(sessions.judge(fresh, 50), Verdict::Fresh);
         }
-        assert_eq!(sessions.bytes, 2 * ANSWER);
+        assert_eq!(sessions.bytes.total(), 2 * ANSWER);
         // Both go with their deadline, that of the session as a whole among them.
         sessions.expire(201, &mut batch);
-        assert_eq!(sessions.bytes, 0);
+        assert_eq!(sessions.bytes.total(), 0);
         assert!(sessions.known.is_empty() && sessions.deadlines.is_empty());
     }
 }
@@ -198,5 +199,33 @@ fn a_deadline_that_no_call_can_have_is_refused() {
     for beyond in [last + 1, u64::MAX] {
         let refused = Verdict::Refused(Kind::InvalidArgument);
         assert_eq!(sessions.judge(&command(1, 1, beyond), 50), refused);
+    }
+}
+
+/// Adds sessions of one owner until one is refused, and returns their number.
+fn fill(sessions: &mut Sessions, owner: u32, batch: &mut Batch) -> usize {
+    let mut add = |id| {
+        let (session, owner) = (SessionId(u64::from(owner) << 32 | id), Owner(owner));
+        let command = Command { session, owner, ..command(1, 1, 100) };
+        let fresh = sessions.judge(&command, 0) == Verdict::Fresh;
+        fresh.then(|| sessions.remember(&command, answer(1), batch).unwrap())
+    };
+    (0..).map_while(&mut add).count()
+}
+
+#[test]
+fn an_owner_keeps_to_its_share_of_sessions_and_of_bytes_after_a_reload() {
+    for (count, bytes) in [(80, usize::MAX), (usize::MAX, 80 * ANSWER)] {
+        let (mut sessions, mut batch) = (Sessions::new(GROUP, count), Batch::default());
+        sessions.room.bytes = bytes;
+        assert_eq!(fill(&mut sessions, 1, &mut batch), 70);
+        let engine = MemoryEngine::new(1 << 20);
+        engine.write(&batch).unwrap();
+        sessions.load(engine.view().unwrap().as_ref()).unwrap();
+        let again = Command { owner: Owner(1), ..command(1, 1, 100) };
+        assert_eq!(sessions.judge(&again, 0), Verdict::Refused(Kind::Overloaded));
+        assert!(fill(&mut sessions, 2, &mut batch) >= 2);
+        sessions.expire(101, &mut batch);
+        assert_eq!((sessions.bytes.total(), sessions.headers.total()), (0, 0));
     }
 }

@@ -11,7 +11,7 @@ use super::replica::Replica;
 use super::transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 use crate::types::coordination::Coordination;
 use crate::types::transaction::{AttemptId, Priority};
-use crate::types::{Command, Mutation, Outcome, Result};
+use crate::types::{Command, Mutation, Outcome, Owner, Result};
 
 /// The longest that a plain write waits for locks before its client is told to retry.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
@@ -62,7 +62,7 @@ impl Replica {
                 return self.proposer.result_of(outcome);
             }
             let (footprint, wait) = (command.mutation.accesses().collect(), left.min(longest / 2));
-            if !self.reserve(priority, footprint, wait, TURN_WAIT).await {
+            if !self.reserve(command.owner, priority, footprint, wait, TURN_WAIT).await {
                 turn = priority.exempt();
             }
         }
@@ -114,6 +114,7 @@ impl Replica {
     /// `hold`. An empty footprint releases it.
     pub async fn reserve(
         &self,
+        owner: Owner,
         priority: Priority,
         footprint: Footprint,
         wait: Duration,
@@ -123,7 +124,7 @@ impl Replica {
             self.reservations.release(priority);
             return true;
         }
-        self.reservations.take_turn(priority, Arc::new(footprint), wait, hold).await
+        self.reservations.take_turn(owner, priority, Arc::new(footprint), wait, hold).await
     }
 
     /// The priority of an operation that begins now.

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 
 use super::message::{reply, request};
 use crate::types::access::Principal;
-use crate::types::{ClusterId, Error, Kind, NodeId, Result};
+use crate::types::{ClusterId, Error, Kind, NodeId, Owner, Result};
 
 /// What the process on the other side of a link said about itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -35,11 +35,20 @@ pub struct Origin {
     pub principal: Principal,
     /// The source address of an accepted connection.
     pub ip: Option<IpAddr>,
+    /// Whose share of the limits its requests use.
+    pub owner: Owner,
 }
 
 impl Origin {
     /// The node's own process.
-    pub const LOCAL: Origin = Origin { principal: Principal::Trusted, ip: None };
+    pub const LOCAL: Origin =
+        Origin { principal: Principal::Trusted, ip: None, owner: Owner::NONE };
+
+    /// The owner of a request that another node has forwarded.
+    pub fn forwarded_for(&self, request: &request::Body) -> Option<Owner> {
+        let request::Body::Execute(execute) = request else { return None };
+        (execute.hops > 0 && self.principal.may_be_node()).then_some(Owner(execute.owner))
+    }
 }
 
 /// A reply that is being made.
@@ -60,7 +69,7 @@ pub trait Handler: Send + Sync + 'static {
     /// # Errors
     /// Why it may not.
     fn authenticate(&self, principal: Result<Principal>, ip: Option<IpAddr>) -> Result<Origin> {
-        Ok(Origin { principal: principal?, ip })
+        Ok(Origin { principal: principal?, ip, owner: Owner::NONE })
     }
 
     /// Notes that admission control rejected a request.

@@ -1,21 +1,26 @@
-//! A quota on bytes in flight. A reservation beyond the limit fails with `Overloaded`.
+//! A quota on bytes in flight. A reservation beyond the limit, or beyond its owner's [share](super::share), fails
+//! with `Overloaded`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use parking_lot::Mutex;
+
 use super::error::{Error, Kind, Result};
+use super::share::{Owner, Shares};
 
 /// How many bytes may be under way at once, and how many are. Cheap to clone; clones share the count.
 #[derive(Clone, Debug)]
 pub struct Budget {
     limit: usize,
-    used: Arc<AtomicUsize>,
+    used: Arc<Mutex<Shares>>,
 }
 
 /// Some bytes of a [`Budget`], given back when it is dropped.
 #[derive(Debug)]
 pub struct Room {
     budget: Budget,
+    owner: Owner,
     bytes: AtomicUsize,
 }
 
@@ -32,7 +37,7 @@ impl Budget {
 
     /// How many bytes are under way.
     pub fn used(&self) -> usize {
-        self.used.load(Ordering::Acquire)
+        self.used.lock().total()
     }
 
     /// Takes bytes out of the budget.
@@ -40,7 +45,15 @@ impl Budget {
     /// # Errors
     /// `Overloaded` naming what is used and the limit; nothing is taken then.
     pub fn take(&self, bytes: usize) -> Result<Room> {
-        let room = Room { budget: self.clone(), bytes: AtomicUsize::new(0) };
+        self.take_for(Owner::NONE, bytes)
+    }
+
+    /// Takes bytes out of an owner's share. A reservation that is alone may take the whole budget.
+    ///
+    /// # Errors
+    /// As [`take`](Budget::take).
+    pub fn take_for(&self, owner: Owner, bytes: usize) -> Result<Room> {
+        let room = Room { budget: self.clone(), owner, bytes: AtomicUsize::new(0) };
         room.grow(bytes)?;
         Ok(room)
     }
@@ -57,14 +70,18 @@ impl Room {
     /// # Errors
     /// As [`Budget::take`].
     pub fn grow(&self, bytes: usize) -> Result<()> {
-        // Counted first, so that no two callers pass on the same bytes.
-        let used = self.budget.used.fetch_add(bytes, Ordering::AcqRel);
-        if used.saturating_add(bytes) > self.budget.limit {
-            self.budget.used.fetch_sub(bytes, Ordering::AcqRel);
-            return Err(Error::new(Kind::Overloaded, "too many bytes in flight")
-                .with("bytes", used)
-                .with("limit", self.budget.limit));
+        let (mut used, limit) = (self.budget.used.lock(), self.budget.limit);
+        let refuse = |message, bytes| {
+            Err(Error::new(Kind::Overloaded, message).with("bytes", bytes).with("limit", limit))
+        };
+        if used.total().saturating_add(bytes) > limit {
+            return refuse("too many bytes in flight", used.total());
         }
+        if bytes > 0 && used.total() > self.bytes() && used.would_exceed(self.owner, bytes, limit) {
+            let message = "this caller has too many bytes in flight; make fewer calls at once, and read or close open streams";
+            return refuse(message, used.held(self.owner));
+        }
+        used.add(self.owner, bytes);
         self.bytes.fetch_add(bytes, Ordering::AcqRel);
         Ok(())
     }
@@ -74,13 +91,13 @@ impl Room {
         let rest = |held: usize| Some(held.saturating_sub(bytes));
         let held = self.bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, rest);
         let taken = held.unwrap_or_else(|held| held).min(bytes);
-        Room { budget: self.budget.clone(), bytes: AtomicUsize::new(taken) }
+        Room { budget: self.budget.clone(), owner: self.owner, bytes: AtomicUsize::new(taken) }
     }
 }
 
 impl Drop for Room {
     fn drop(&mut self) {
-        self.budget.used.fetch_sub(*self.bytes.get_mut(), Ordering::AcqRel);
+        self.budget.used.lock().remove(self.owner, *self.bytes.get_mut());
     }
 }
 
@@ -101,6 +118,18 @@ mod tests {
         assert!(budget.take(6).is_ok());
         drop(second);
     }
+
+    #[test]
+    fn an_owner_is_held_to_its_share_unless_its_reservation_is_alone() {
+        let (budget, heavy, light) = (Budget::new(80), Owner(1), Owner(2));
+        budget.take_for(heavy, 1).unwrap().grow(79).unwrap();
+        let held = [60, 10].map(|bytes| budget.take_for(heavy, bytes).unwrap());
+        assert!(budget.take_for(heavy, 1).is_err() && held[1].grow(1).is_err());
+        budget.take_for(light, 3).unwrap();
+        drop(held[0].split(5));
+        budget.take_for(heavy, 5).unwrap();
+    }
+
     #[test]
     fn a_room_grows_within_the_budget_and_gives_back_in_parts() {
         let budget = Budget::new(10);

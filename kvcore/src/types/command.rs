@@ -9,6 +9,7 @@ use super::coordination::Coordination;
 use super::error::{Error, Kind};
 use super::expiry::{Expiries, lease_ended};
 use super::ids::{PartitionId, Revision, SessionId};
+use super::share::Owner;
 use super::transaction::{Access, AttemptId, Check, LEASE_CHECK, Part, Priority, Step, Votes};
 
 /// Bytes that have most of a message for themselves.
@@ -246,6 +247,9 @@ pub struct Command<B = Bytes> {
     /// The log time, in milliseconds since 1970, after which a retry is no longer recognized and is
     /// refused with `SessionExpired`.
     pub not_after_ms: u64,
+    /// Who is charged for what it stores. A log entry lists the owners after its commands.
+    #[serde(skip)]
+    pub owner: Owner,
     /// What to change.
     pub mutation: Mutation<B>,
 }
@@ -258,6 +262,7 @@ impl Command {
             sequence: 0,
             lowest_unanswered: 0,
             not_after_ms: 0,
+            owner: Owner::NONE,
             mutation,
         }
     }
@@ -385,8 +390,7 @@ impl Outcome {
             Outcome::Refused { code, revision } => (code, revision),
             Outcome::CheckFailed { check: LEASE_CHECK, .. } => return Err(lease_ended()),
             Outcome::TooManyLeases => {
-                let message =
-                    "the partition has too many leases; share a lease among keys, or use TTLs";
+                let message = "the partition has too many leases, in total or of this caller; share a lease among keys, or use TTLs";
                 return Err(Error::new(Kind::TooLarge, message));
             }
             Outcome::CheckFailed { check, revision } => {
@@ -413,7 +417,9 @@ impl Outcome {
                 }
                 // The revision follows, which explains both `if_absent` and `if_revision`.
                 Kind::Conflict => "the condition failed: the key exists with",
-                Kind::Overloaded => "the partition's session table is full; retry later",
+                Kind::Overloaded => {
+                    "the partition's session table is full, or this caller's share of it; retry later, reuse clients and shorten timeouts"
+                }
                 Kind::InvalidArgument => {
                     "the command has no sequence number, or its deadline is too far in the future"
                 }

@@ -24,8 +24,12 @@ pub const RESTORE: FeatureLevel = 5;
 
 /// Partitions split, the replication factor can change, and the metadata is stored in parts.
 pub const SCALING: FeatureLevel = 6;
+
+/// Stored results, leases and subscriptions have an owner, who may use only its share of their limits.
+pub const OWNERS: FeatureLevel = 7;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = SCALING;
+pub const SUPPORTED: FeatureLevel = OWNERS;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

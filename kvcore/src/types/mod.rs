@@ -7,6 +7,7 @@
 //! - [`error`]: the error type.
 //! - [`config`], [`limits`], [`budget`] and `level`: options, limits, memory quotas and feature
 //!   levels.
+//! - [`share`]: one caller's share of a limit.
 //! - [`clock`]: the injected clock and randomness.
 //! - [`condvar`] and `os`: a fork-safe condition variable and operating system helpers.
 //! - `copier`: copies of small byte strings.
@@ -33,6 +34,7 @@ pub mod level;
 pub mod limits;
 pub(crate) mod log_limit;
 pub(crate) mod os;
+pub mod share;
 pub mod token;
 pub mod transaction;
 pub mod watch;
@@ -48,4 +50,6 @@ pub use ids::{ClusterId, Epoch, GroupId, NodeId, PartitionId, ReplicaId, Revisio
 pub use injected_bugs::{Bug, planted};
 pub use layout::Layout;
 pub use limits::Limits;
+pub use share::Owner;
+pub(crate) use share::Shares;
 pub use token::Token;

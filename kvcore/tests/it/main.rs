@@ -26,6 +26,7 @@ mod replica_ids;
 mod replicas;
 mod secure;
 mod shared;
+mod shares;
 mod splits;
 mod stock_clients;
 mod transaction_crashes;

@@ -348,3 +348,20 @@ fn splits_wait_for_the_upgrade_to_be_finalized() {
     assert_eq!(leaves(&node.client().unwrap()).len(), 9);
     assert_eq!(get(&node.client().unwrap(), "key").unwrap().unwrap(), "value");
 }
+
+#[test]
+fn a_split_does_not_multiply_the_history_of_watches() {
+    let mut config = api::NodeConfig::default();
+    config.storage.memory_limit = 32 << 20;
+    let cluster = Cluster::start_like(&config, 1, 1, false);
+    let client = cluster.client(0);
+    let _watch = client.watch(WatchOptions::prefix("k")).wait().unwrap();
+    split(&client, &[0]);
+    for _ in 0..20 {
+        client.commit(Vec::new(), puts(&keys("k", 50), vec![0; 10_000]), long()).wait().unwrap();
+    }
+    eventually("the history is an eighth of the memory limit", || {
+        (4 << 20..5 << 20).contains(&metric(cluster.node(0), "distkv_watch_journal_bytes"))
+    });
+    cluster.close();
+}

@@ -4,17 +4,18 @@
 //! revisions are left out of it, and changes with earlier ones are left out of the events, so nothing arrives twice.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::cursor::{ByPartition, Cursor, Origin, inherited};
+use super::quota::Quota;
 use crate::client::scan::Pair;
 use crate::types::watch::{Filter, Journaled};
-use crate::types::{Error, Kind, Layout, PartitionId, Result, Revision};
+use crate::types::{Error, Kind, Layout, PartitionId, Result, Revision, Room};
 
 /// A watch takes no further changes above this many buffered bytes.
 const BUFFER_BYTES: usize = 1024 * 1024;
@@ -65,6 +66,8 @@ pub(super) struct Page {
     bytes: usize,
     /// The bytes of all pages of the client.
     total: Arc<AtomicUsize>,
+    /// Charged to the first watch with a quota that takes the page.
+    room: OnceLock<Room>,
 }
 
 impl Page {
@@ -73,7 +76,14 @@ impl Page {
             |it: &Journaled| OVERHEAD + it.key.len() + it.value.as_ref().map_or(0, Bytes::len);
         let bytes = changes.iter().map(size).sum();
         total.fetch_add(bytes, Ordering::Relaxed);
-        Page { changes, bytes, total: total.clone() }
+        Page { changes, bytes, total: total.clone(), room: OnceLock::new() }
+    }
+
+    fn charge(&self, quota: Option<&Quota>) -> Result<()> {
+        if let (Some(quota), None) = (quota, self.room.get()) {
+            drop(self.room.set(quota.take(self.bytes)?));
+        }
+        Ok(())
     }
 }
 
@@ -128,6 +138,7 @@ struct State {
     paused: bool,
     listing: Option<Bytes>,
     listed: VecDeque<Pair>,
+    listed_room: Option<Room>,
     marker: Marker,
     error: Option<Error>,
 }
@@ -209,12 +220,19 @@ pub(super) struct Want {
 /// The buffer of one watch.
 pub(super) struct Buffer {
     pub(super) filter: Arc<Filter>,
+    pub(super) quota: Option<Arc<Quota>>,
     state: Mutex<State>,
     changed: Notify,
 }
 
 impl Buffer {
-    pub(super) fn new(filter: Filter, layout: Layout, cursor: Cursor, mark_synced: bool) -> Buffer {
+    pub(super) fn new(
+        filter: Filter,
+        layout: Layout,
+        cursor: Cursor,
+        mark_synced: bool,
+        quota: Option<Arc<Quota>>,
+    ) -> Buffer {
         let slot = |at| Slot { fetched: at, taken: at, queued: 0, replaced: false };
         let slots = cursor.positions.iter().map(|&(id, at)| (id, slot(at)));
         let state = State {
@@ -226,10 +244,11 @@ impl Buffer {
             paused: false,
             listing: cursor.listing,
             listed: VecDeque::new(),
+            listed_room: None,
             marker: if mark_synced { Marker::AwaitsTargets } else { Marker::NotWanted },
             error: None,
         };
-        Buffer { filter: Arc::new(filter), state: Mutex::new(state), changed: Notify::new() }
+        Buffer { filter: Arc::new(filter), quota, state: Mutex::new(state), changed: Notify::new() }
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -268,6 +287,7 @@ impl Buffer {
         if let Some(Pair { key, value, revision }) = state.listed.pop_front() {
             state.listing = Some(key.clone());
             let (cursor, last) = (state.cursor(), state.listed.is_empty());
+            state.listed_room.take_if(|_| last);
             drop(state);
             if last {
                 self.changed.notify_waiters();
@@ -293,15 +313,25 @@ impl Buffer {
         Ok((event, resumes || drained))
     }
 
-    /// Adds a page of the listing, and waits until it is taken.
-    pub(super) async fn push_listed(&self, mut pairs: Vec<Pair>) {
+    /// Adds a page of the listing. False if the watch has ended, as it does if the page exceeds its quota.
+    pub(super) fn push_listed(&self, mut pairs: Vec<Pair>) -> bool {
         self.change(|state| {
             pairs.retain(|pair| {
                 let slot = if self.filter.exact { SINGLE } else { state.layout.leaf_of(&pair.key) };
                 pair.revision <= state.listed_revision(slot)
             });
-            state.listed.extend(pairs.into_iter().filter(|_| state.error.is_none()));
+            let bytes = pairs.iter().map(|it| OVERHEAD + it.key.len() + it.value.len()).sum();
+            match self.quota.as_ref().map(|quota| quota.take(bytes)).transpose() {
+                _ if state.error.is_some() => {}
+                Ok(room) => (state.listed, state.listed_room) = (pairs.into(), room),
+                Err(error) => state.error = Some(error),
+            }
         });
+        self.state.lock().error.is_none()
+    }
+
+    /// Waits until the last page of the listing is taken.
+    pub(super) async fn listed_taken(&self) {
         self.until(|state| state.listed.is_empty()).await;
     }
 
@@ -378,13 +408,18 @@ impl Buffer {
                 }
             }
             Some(_) if state.paused => return,
-            Some(next) => {
-                let (taken, queued) = (progress.position(), progress.queued + 1);
-                *progress = Slot { fetched: to, taken, queued, ..*progress };
-                state.queue.push_back(Queued { slot, page: page.clone(), next, cursor: None });
-                state.bytes += page.bytes;
-                state.paused = scarce || state.bytes >= BUFFER_BYTES;
-            }
+            Some(next) => match page.charge(self.quota.as_deref()) {
+                // Taking a buffered event makes it fetch again.
+                Err(_) if !state.queue.is_empty() => state.paused = true,
+                Err(error) => state.error = Some(error),
+                Ok(()) => {
+                    let (taken, queued) = (progress.position(), progress.queued + 1);
+                    *progress = Slot { fetched: to, taken, queued, ..*progress };
+                    state.queue.push_back(Queued { slot, page: page.clone(), next, cursor: None });
+                    state.bytes += page.bytes;
+                    state.paused = scarce || state.bytes >= BUFFER_BYTES;
+                }
+            },
         }
         drop(guard);
         self.changed.notify_waiters();

@@ -1,6 +1,7 @@
 //! Watches. ADR 0022 describes the mechanism.
 //!
-//! - This file opens a watch, and runs its initial listing.
+//! - This file opens a watch, and `listing` runs its initial listing.
+//! - `quota` limits the watches that a node runs for gRPC callers.
 //! - `buffer` holds one watch's undelivered events and its position.
 //! - `hub` polls the partitions' journals, with one request for many watches.
 //! - `cursor` encodes a position as text.
@@ -10,6 +11,8 @@
 mod buffer;
 mod cursor;
 mod hub;
+mod listing;
+mod quota;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +28,10 @@ pub use self::cursor::rewrite_cursor;
 use self::cursor::{ByPartition, Cursor, Origin};
 use self::hub::Group;
 pub(super) use self::hub::Hub;
+use self::quota::Quota;
+pub(crate) use self::quota::WatchLimits;
 use super::operations::{Client, unexpected};
 use super::retry::LONGEST;
-use super::scan::{Pair, Query, Scan, behind, just_behind};
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, executed};
 use crate::types::watch::Filter;
@@ -63,6 +67,16 @@ impl Client {
     /// `InvalidArgument` for a malformed or foreign cursor; `NotFound` if its history is gone; `Overloaded` for too many
     /// watches; as [`get`](Client::get).
     pub async fn watch(&self, query: WatchQuery, timeout: Duration) -> Result<Watch> {
+        self.watch_within(query, None, timeout).await
+    }
+
+    /// As [`watch`](Client::watch). The watch ends with `Overloaded` if its next events do not fit the quota.
+    pub(crate) async fn watch_within(
+        &self,
+        query: WatchQuery,
+        quota: Option<Arc<Quota>>,
+        timeout: Duration,
+    ) -> Result<Watch> {
         self.limits.check_filter(&query.filter)?;
         let filter = query.filter.copied();
         let resumed = query.cursor.map(|text| Cursor::parse(&text, &filter)).transpose()?;
@@ -90,7 +104,8 @@ impl Client {
             }
         };
         let listing = cursor.listing.clone();
-        let buffer = Arc::new(Buffer::new(filter, layout.clone(), cursor, query.mark_synced));
+        let buffer =
+            Arc::new(Buffer::new(filter, layout.clone(), cursor, query.mark_synced, quota));
         if listing.is_none() {
             buffer.set_targets(&now);
         }
@@ -101,7 +116,7 @@ impl Client {
                 tokio::select! {
                     biased;
                     () = buffer.ended() => {}
-                    listed = client.list(&buffer, after) => match listed {
+                    listed = client.initialize(&buffer, after) => match listed {
                         Ok(()) => group.replan(),
                         Err(error) => buffer.fail(error),
                     },
@@ -148,35 +163,9 @@ impl Client {
         }
     }
 
-    /// Lists the keys after `after`, one page whenever the watcher has taken the last.
-    async fn list(&self, buffer: &Buffer, after: Bytes) -> Result<()> {
-        let Filter { exact, key } = &*buffer.filter;
-        let start =
-            if after.is_empty() { key.clone() } else { just_behind(&after).max(key.clone()) };
-        let mut more = if *exact { after.is_empty() } else { start.starts_with(key) };
-        let query = Query { start, end: behind(key), timeout: TIMEOUT, ..Query::default() };
-        let mut scan = Scan::new(self.clone(), query);
-        while more {
-            // A scan would depend on every partition.
-            let page = match exact {
-                true => self.get(key.clone(), Freshness::default(), TIMEOUT).await.map(|found| {
-                    Vec::from_iter(found.value.map(|(value, revision)| Pair {
-                        key: key.clone(),
-                        value,
-                        revision,
-                    }))
-                }),
-                false => scan.next().await,
-            };
-            match page {
-                Ok(pairs) => {
-                    more = !exact && !pairs.is_empty();
-                    buffer.push_listed(pairs).await;
-                }
-                Err(error) => pause_after(error).await?,
-            }
-        }
-        buffer.end_listing();
+    /// Runs the listing, and then finds the positions at which the watcher has caught up.
+    async fn initialize(&self, buffer: &Buffer, after: Bytes) -> Result<()> {
+        self.list(buffer, after).await?;
         // Keys that changed during the listing were left out of it. Their events lie before these positions.
         while buffer.awaits_targets() {
             match self.subscribe(&buffer.filter, TIMEOUT).await {

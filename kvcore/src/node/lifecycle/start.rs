@@ -38,7 +38,7 @@ use crate::node::storage::space;
 use crate::raft::blocking;
 use crate::rpc::{Caller, Monitored, Origin, Peer, Pool};
 use crate::types::config::NodeOptions;
-use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Result, Seam};
+use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Owner, Result, Seam};
 use crate::wal::Tag;
 
 /// A running node. Must be stopped on the runtime it was started on; dropping it without that ends
@@ -179,7 +179,7 @@ impl Node {
             address: Some(self.core.address.clone()),
             cluster: Some(self.core.cluster),
             bulk: false,
-            origin: Origin::LOCAL,
+            origin: Origin { owner: Owner::host(self.core.node), ..Origin::LOCAL },
         };
         Peer::local(self.handlers.0.clone(), Arc::new(caller))
     }

@@ -32,7 +32,7 @@ use crate::rpc::{Answer, Caller, Handler, Monitored, Origin, convert};
 use crate::types::access::Principal;
 use crate::types::level;
 use crate::types::log_limit::LogLimit;
-use crate::types::{Budget, ClusterId, Error, Kind, NodeId, PartitionId, Result, Token};
+use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Owner, PartitionId, Result, Token};
 
 /// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
 pub(crate) struct Handlers {
@@ -169,7 +169,7 @@ impl Handlers {
                 replicate(&core, request)?
             }
             request::Body::Execute(execute) => {
-                let room = self.in_flight.take(kv::weight(&execute))?;
+                let room = self.in_flight.take_for(Owner(execute.owner), kv::weight(&execute))?;
                 // Timed in place, which saves an allocation on the hot path.
                 let (timer, poller) =
                     (timer.take(), convert::is_poll(&execute).then(|| caller.clone()));
@@ -260,6 +260,11 @@ impl Handler for Handlers {
             Ok(core) => core,
             Err(error) => return failed(error),
         };
+        if let (None, request::Body::Execute(execute)) =
+            (origin.forwarded_for(&request), &mut request)
+        {
+            execute.owner = origin.owner.0;
+        }
         let timed = class != Class::Node && !core.config.disable_request_metrics;
         let mut timer =
             timed.then(|| self.metrics.requests.begin(operation, &request, timeout)).flatten();
@@ -291,6 +296,7 @@ impl Handler for Handlers {
 
     fn authenticate(&self, principal: Result<Principal>, ip: Option<IpAddr>) -> Result<Origin> {
         let known = principal.and_then(|principal| {
+            let mut owner = Owner::NONE;
             // Nodes connect to each other before they serve.
             if !principal.may_be_node() {
                 let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
@@ -298,8 +304,9 @@ impl Handler for Handlers {
                 if core.state().policy.rights(&principal).is_err() {
                     authorize(&core, &principal, &mut message::Route {}.into())?;
                 }
+                owner = Owner::user(&user_name(&core.state(), &principal));
             }
-            Ok(Origin { principal, ip })
+            Ok(Origin { principal, ip, owner })
         });
         known.map_err(|error| self.refuse(ip, "connect", error))
     }

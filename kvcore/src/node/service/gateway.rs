@@ -7,21 +7,21 @@ use std::time::Duration;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::dispatch::Handlers;
 use super::response_quota::Meter;
 use super::typed_status;
-use crate::client::{Attempt, Client, Found, Pair, Query, Scan, Way, key_range};
+use crate::client::{Attempt, Client, Found, Pair, Query, Scan, WatchLimits, Way, key_range};
 use crate::node::admin::ring_status::parse;
 use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
 use crate::types::transaction::Part;
 use crate::types::{
-    Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Result, Seam,
-    SessionId, limits,
+    Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Result, Room,
+    Seam, SessionId, limits,
 };
 
 /// The most that the values of one answer may take, in bytes.
@@ -41,7 +41,9 @@ pub(crate) struct Front {
     users: Mutex<HashMap<Origin, Client>>,
     pub(super) handler: Arc<Handlers>,
     budget: Budget,
-    scans: Arc<Semaphore>,
+    /// Counts open scans.
+    scans: Budget,
+    pub(super) watches: WatchLimits,
     serves: watch::Receiver<bool>,
 }
 
@@ -54,21 +56,21 @@ impl Front {
         serves: watch::Receiver<bool>,
     ) -> Front {
         let budget = Budget::new(limits.inflight_bytes);
-        let scans = Arc::new(Semaphore::new(SCANS));
+        let (scans, watches) = (Budget::new(SCANS), WatchLimits::new(budget.clone()));
         let client = Client::new(Way::Here(local(handler.clone(), &Origin::LOCAL)), limits, seam);
-        Front { client, users: Mutex::default(), handler, budget, scans, serves }
+        Front { client, users: Mutex::default(), handler, budget, scans, watches, serves }
     }
 
     /// The client for one read, whose answers take room; of values there may be so much.
     fn metered(&self, call: &Call, most: usize) -> (Client, Arc<Meter>) {
         let meter = Arc::new(Meter::new(self.handler.clone(), call.room.clone(), most));
-        (self.client.reading_by(Way::Here(local(meter.clone(), &call.origin))), meter)
+        (self.client.sharing_by(Way::Here(local(meter.clone(), &call.origin))), meter)
     }
 
     /// The client that writes on a caller's behalf.
     pub(super) fn writer(&self, origin: &Origin) -> Client {
         if origin.principal.may_be_node() {
-            return self.client.clone();
+            return self.client.sharing_by(Way::Here(local(self.handler.clone(), origin)));
         }
         let mut users = self.users.lock();
         if users.len() >= USERS {
@@ -80,8 +82,8 @@ impl Front {
             .clone()
     }
 
-    fn admit_scan(&self) -> Result<OwnedSemaphorePermit> {
-        Arc::clone(&self.scans).try_acquire_owned().map_err(|_| {
+    fn admit_scan(&self, call: &Call) -> Result<Room> {
+        self.scans.take_for(call.origin.owner, 1).map_err(|_| {
             self.handler.count_rejection();
             Error::new(Kind::Overloaded, "too many scans are open; close some or retry later")
                 .with("limit", SCANS)
@@ -90,7 +92,7 @@ impl Front {
 
     fn open(&self, request: message::ScanRequest, call: &Call) -> Result<Opened> {
         let query = query(request, call.left())?;
-        let place = self.admit_scan()?;
+        let place = self.admit_scan(call)?;
         let (client, meter) = self.metered(call, usize::MAX);
         let asked = query.freshness.consistency;
         let range = message::Scan {
@@ -113,7 +115,7 @@ struct Opened {
     scan: Scan,
     meter: Arc<Meter>,
     asked: Consistency,
-    _place: OwnedSemaphorePermit,
+    _place: Room,
 }
 
 impl Opened {
@@ -266,7 +268,9 @@ impl rpc::Front for Front {
     }
 
     fn put(&self, request: message::PutRequest, call: Call) -> Reply<message::PutResponse> {
-        let client = self.writer(&call.origin);
+        // Without access control, a batch of puts mixes connections, so it is charged to none of them.
+        let shared = request.attempt.is_none() && call.origin.principal.may_be_node();
+        let client = if shared { self.client.clone() } else { self.writer(&call.origin) };
         async move {
             let message::PutRequest { key, value, if_revision, attempt: numbered } = request;
             let revision = match numbered.map(attempt) {
@@ -388,7 +392,7 @@ impl rpc::Front for Front {
         request: message::DeletePrefixRequest,
         call: Call,
     ) -> Reply<message::DeletePrefixResponse> {
-        let (client, place) = (self.writer(&call.origin), self.admit_scan());
+        let (client, place) = (self.writer(&call.origin), self.admit_scan(&call));
         async move {
             let _place = place?;
             let deleted =

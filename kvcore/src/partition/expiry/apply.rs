@@ -23,7 +23,7 @@ use crate::raft::blocking_in_place;
 use crate::types::coordination::Coordination;
 use crate::types::expiry::{Expiry, LeaseId};
 use crate::types::transaction::{Access, Part};
-use crate::types::{Change, GroupId, Kind, Outcome, Result, Revision};
+use crate::types::{Change, GroupId, Kind, Outcome, Owner, Result, Revision};
 
 /// When a revision of a key expires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -123,6 +123,7 @@ impl Partition {
     pub(in crate::partition) fn coordinate(
         &mut self,
         command: &Coordination<&[u8]>,
+        owner: Owner,
         batch: &mut Batch,
     ) -> Result<Outcome> {
         let Some(now) = self.expiry.now else { return Ok(Outcome::Contended) };
@@ -148,11 +149,11 @@ impl Partition {
                 Ok(Outcome::Found(revision != 0))
             }
             Coordination::Lease(lease, step) => {
-                self.expiry.leases.apply(self.group, lease, step, now, batch)
+                self.expiry.leases.apply(self.group, lease, step, owner, now, batch)
             }
             Coordination::Expire { ref keys, ended } => self.expire(keys, ended, now, batch),
             Coordination::Subscribe { ref filter, journal_bytes } => {
-                self.journal.subscribe(filter, journal_bytes, batch)
+                self.journal.subscribe(filter, owner, journal_bytes, batch)
             }
             Coordination::Unsubscribe(ref filters) => self.journal.unsubscribe(filters, batch),
             Coordination::Restore(backup, ref step) => self.restore(backup, step, batch),

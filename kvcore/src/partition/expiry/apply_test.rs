@@ -50,6 +50,7 @@ impl Fixture {
             mutation.is_timed().then_some(Stamp { term: self.stamped_in, reading, since: None });
         let (session, sequence) = (SessionId(1), self.index);
         let command = Command {
+            owner: Default::default(),
             session,
             sequence,
             lowest_unanswered: sequence,

@@ -14,7 +14,7 @@ use crate::partition::elapsed::deadline;
 use crate::partition::records;
 use crate::types::coordination::LeaseStep;
 use crate::types::expiry::LeaseId;
-use crate::types::{GroupId, Kind, Outcome, PartitionId, Result, limits};
+use crate::types::{GroupId, Kind, Outcome, Owner, PartitionId, Result, Shares, limits};
 
 /// The record of a lease.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -24,6 +24,8 @@ pub struct LeaseState {
     pub deadline: Option<u64>,
     /// The partitions that may hold its keys.
     pub partitions: BTreeSet<PartitionId>,
+    #[serde(skip)]
+    owner: Owner,
 }
 
 /// The lease table of one replica. Clones share it.
@@ -33,6 +35,7 @@ pub(in crate::partition) struct Leases(Arc<Mutex<Table>>);
 #[derive(Default)]
 struct Table {
     leases: BTreeMap<LeaseId, LeaseState>,
+    counts: Shares,
     /// Ended leases come first.
     by_deadline: BTreeSet<(Option<u64>, LeaseId)>,
     /// The ended lease that was last reported as overdue. Not replicated.
@@ -40,11 +43,18 @@ struct Table {
 }
 
 impl Table {
+    fn is_full_for(&self, owner: Owner) -> bool {
+        let limit = limits::LEASES_PER_PARTITION;
+        self.leases.len() >= limit || self.counts.would_exceed(owner, 1, limit)
+    }
+
     fn set(&mut self, lease: LeaseId, state: Option<LeaseState>) {
         if let Some(old) = self.leases.remove(&lease) {
+            self.counts.remove(old.owner, 1);
             self.by_deadline.remove(&(old.deadline, lease));
         }
         if let Some(state) = state {
+            self.counts.add(state.owner, 1);
             self.by_deadline.insert((state.deadline, lease));
             self.leases.insert(lease, state);
         }
@@ -56,7 +66,8 @@ impl Leases {
         let mut table = Table::default();
         records::each(view, keys::lease_range(group), usize::MAX, &mut |item| {
             let [lease] = records::numbers(&item.key)?;
-            table.set(LeaseId(lease), Some(records::decode(&item.value)?));
+            let (state, owner) = records::decode_owned(&item.value)?;
+            table.set(LeaseId(lease), Some(LeaseState { owner, ..state }));
             Ok(())
         })?;
         *self.0.lock() = table;
@@ -68,6 +79,7 @@ impl Leases {
         group: GroupId,
         lease: LeaseId,
         step: LeaseStep,
+        owner: Owner,
         now: u64,
         batch: &mut Batch,
     ) -> Result<Outcome> {
@@ -75,11 +87,11 @@ impl Leases {
         let mut table = self.0.lock();
         let mut state = match (step, table.leases.get(&lease)) {
             (LeaseStep::Grant(_), Some(_)) => return refused(Kind::Conflict),
-            (LeaseStep::Grant(_), None) if table.leases.len() >= limits::LEASES_PER_PARTITION => {
+            (LeaseStep::Grant(_), None) if table.is_full_for(owner) => {
                 return Ok(Outcome::TooManyLeases);
             }
             (LeaseStep::Grant(ttl), None) => {
-                LeaseState { ttl, deadline: Some(now), partitions: BTreeSet::new() }
+                LeaseState { ttl, deadline: Some(now), partitions: BTreeSet::new(), owner }
             }
             (_, Some(state)) => state.clone(),
             (_, None) => return refused(Kind::NotFound),
@@ -97,7 +109,7 @@ impl Leases {
         let (key, alive) = (keys::lease(group, lease.0), state.deadline.map(|_| state.ttl));
         let state = Some(state).filter(|state| alive.is_some() || !state.partitions.is_empty());
         match &state {
-            Some(state) => batch.put(Family::Meta, key, records::encode(state)?),
+            Some(state) => batch.put(Family::Meta, key, records::encode_owned(state, state.owner)?),
             None => batch.delete(Family::Meta, key),
         }
         table.set(lease, state);
@@ -125,5 +137,29 @@ impl Leases {
             table.leases.get(lease).is_some_and(|it| it.deadline >= Some(deadline(spared, it.ttl)))
         };
         due.map(|(_, lease)| *lease).filter(renewed).take(most).chain(ended).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::{Engine, MemoryEngine};
+
+    #[test]
+    fn an_owner_keeps_to_its_share_after_a_reload() {
+        let (leases, group) = (Leases::default(), GroupId::Partition(PartitionId(0)));
+        let engine = MemoryEngine::new(1 << 30);
+        let apply = |id, step, owner| {
+            let mut batch = Batch::default();
+            let outcome = leases.apply(group, LeaseId(id), step, Owner(owner), 0, &mut batch);
+            engine.write(&batch).unwrap();
+            outcome.unwrap() != Outcome::TooManyLeases
+        };
+        let grant = LeaseStep::Grant(Duration::from_secs(1));
+        assert_eq!((10..).take_while(|id| apply(*id, grant, 1)).count(), 57_344);
+        leases.load(engine.view().unwrap().as_ref(), group).unwrap();
+        assert_eq!([apply(1, grant, 1), apply(2, grant, 2)], [false, true]);
+        assert!([2, 10].into_iter().all(|id| apply(id, LeaseStep::Revoke, 0)));
+        assert!(apply(1, grant, 1));
     }
 }

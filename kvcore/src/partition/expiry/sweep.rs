@@ -24,7 +24,7 @@ use crate::partition::transactions::TURN_WAIT;
 use crate::types::coordination::Coordination;
 use crate::types::expiry::LeaseId;
 use crate::types::transaction::Access;
-use crate::types::{Error, Outcome, ReplicaId, Result};
+use crate::types::{Error, Outcome, Owner, ReplicaId, Result};
 
 /// Keys per command: under the node's limit, and at most. Their bytes at most.
 const KEYS: usize = 128;
@@ -201,7 +201,7 @@ impl Replica {
                 let _release = self.reservations.release_on_drop(priority);
                 let footprint = locked.iter().map(|key| Access::Write(key)).collect();
                 if !locked.is_empty()
-                    && self.reserve(priority, footprint, TURN_WAIT, TURN_WAIT).await
+                    && self.reserve(Owner::NONE, priority, footprint, TURN_WAIT, TURN_WAIT).await
                 {
                     // The reservation would lapse while it waits for the limit.
                     self.expire(locked, 0, ended, limit).await?;

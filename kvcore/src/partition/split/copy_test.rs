@@ -43,6 +43,7 @@ impl Bench {
     fn run_as(&mut self, sequence: u64, mutation: Mutation) -> Outcome {
         self.index += 1;
         let command = Command {
+            owner: Default::default(),
             session: SessionId(1),
             sequence,
             lowest_unanswered: 1,

@@ -41,7 +41,14 @@ impl Fixture {
         let commands = mutations.into_iter().map(|mutation| {
             self.sequence += 1;
             let (session, sequence) = (SessionId(1), self.sequence);
-            Command { session, sequence, lowest_unanswered: 1, not_after_ms: 1000, mutation }
+            Command {
+                owner: Default::default(),
+                session,
+                sequence,
+                lowest_unanswered: 1,
+                not_after_ms: 1000,
+                mutation,
+            }
         });
         let entry =
             Entry { stamp: None, level: TRANSACTIONS, time_ms: 1, commands: commands.collect() };

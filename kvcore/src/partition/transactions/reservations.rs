@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::footprint::Footprint;
 use super::locks::Locks;
 use crate::types::transaction::{Access, Priority};
-use crate::types::{Budget, Room};
+use crate::types::{Budget, Owner, Room};
 
 /// The longest that one request waits for its turn.
 pub const TURN_WAIT: Duration = Duration::from_millis(500);
@@ -54,15 +54,16 @@ impl Reservations {
     /// Adds or replaces a reservation.
     pub(in crate::partition) fn add(
         &self,
+        owner: Owner,
         priority: Priority,
         footprint: Arc<Footprint>,
         hold: Duration,
     ) {
         self.locks.note_used();
         let (mut all, now) = (self.all.lock(), Instant::now());
-        all.retain(|owner, reservation| *owner != priority && reservation.expires > now);
+        all.retain(|of, reservation| *of != priority && reservation.expires > now);
         let bytes: usize = footprint.accesses().map(Access::weight).sum();
-        if let (Ok(room), true) = (self.budget.take(bytes), all.len() < COUNT) {
+        if let Ok(room) = self.budget.take_for(owner, bytes.max(BYTES / COUNT)) {
             let expires = now + hold.min(LONGEST_HOLD);
             all.insert(priority, Reservation { footprint, expires, _room: room });
         }
@@ -72,12 +73,13 @@ impl Reservations {
     /// Either way the reservation then lasts for `hold`.
     pub(in crate::partition) async fn take_turn(
         &self,
+        owner: Owner,
         priority: Priority,
         footprint: Arc<Footprint>,
         wait: Duration,
         hold: Duration,
     ) -> bool {
-        self.add(priority, footprint.clone(), 2 * TURN_WAIT);
+        self.add(owner, priority, footprint.clone(), 2 * TURN_WAIT);
         let free = || {
             let blocked = self.locks.blocks(footprint.accesses())
                 || self.hold_back(priority, || footprint.clone());
@@ -129,7 +131,7 @@ mod tests {
     async fn a_reservation_holds_back_younger_conflicting_operations_until_it_expires() {
         let reservations = Reservations::new(Locks::default());
         let [old, middle, young] = [1, 2, 3].map(|began_ms| Priority { began_ms, nonce: 0 });
-        reservations.add(middle, writing(b"a"), Duration::MAX);
+        reservations.add(Owner::NONE, middle, writing(b"a"), Duration::MAX);
         assert!(reservations.hold_back(young, || writing(b"a")));
         assert!(!reservations.hold_back(young, || writing(b"b")));
         assert!(!reservations.hold_back(middle, || writing(b"a")));
@@ -142,7 +144,9 @@ mod tests {
     async fn turns_go_by_age_and_nothing_holds_back_an_exempt_operation() {
         let reservations = Reservations::new(Locks::default());
         let [old, young] = [0, 2].map(|began_ms| Priority { began_ms, nonce: began_ms });
-        let turn = |of| reservations.take_turn(of, writing(b"a"), Duration::MAX, LONGEST_HOLD);
+        let turn = |of| {
+            reservations.take_turn(Owner::NONE, of, writing(b"a"), Duration::MAX, LONGEST_HOLD)
+        };
         assert!(turn(old).await);
         assert!(!turn(young).await);
         assert!(!reservations.hold_back(young.exempt(), || writing(b"a")));

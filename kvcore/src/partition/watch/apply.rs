@@ -13,7 +13,7 @@ use super::subscriptions::Subscriptions;
 use crate::engine::{Batch, Family, View, keys};
 use crate::partition::records;
 use crate::types::watch::{Filter, Journaled};
-use crate::types::{GroupId, Outcome, Result, Revision};
+use crate::types::{GroupId, Kind, Outcome, Owner, Result, Revision};
 
 /// A chunk takes no further change above this size.
 const CHUNK_BYTES: usize = 32 * 1024;
@@ -91,8 +91,8 @@ impl Journal {
         self.stored = self.header;
         let mut subscriptions = Subscriptions::default();
         records::each(view, keys::subscription_range(group), usize::MAX, &mut |item| {
-            let (filter, start): (Filter, u64) = records::decode(&item.value)?;
-            subscriptions.insert(filter.borrowed(), start);
+            let ((filter, start), owner) = records::decode_owned::<(Filter, u64)>(&item.value)?;
+            subscriptions.insert(filter.borrowed(), start, owner);
             Ok(())
         })?;
         self.watched = subscriptions.len() > 0;
@@ -183,20 +183,24 @@ impl Journal {
     pub(in crate::partition) fn subscribe(
         &mut self,
         filter: &Filter<&[u8]>,
+        owner: Owner,
         journal_bytes: u64,
         batch: &mut Batch,
     ) -> Result<Outcome> {
         self.header.budget = journal_bytes;
         let existed = self.feed.lock().subscriptions.get_mut(*filter).is_some();
         if !existed {
+            if self.feed.lock().subscriptions.exceeds_share(owner, filter.key) {
+                return Ok(Outcome::Refused { code: Kind::Overloaded.code(), revision: None });
+            }
             let start = self.skip_position(batch);
-            let record = records::encode(&(filter.copied(), start))?;
+            let record = records::encode_owned(&(filter.copied(), start), owner)?;
             batch.put(
                 Family::Meta,
                 keys::subscription(self.group, filter.exact, filter.key),
                 record,
             );
-            self.feed.lock().subscriptions.insert(*filter, start);
+            self.feed.lock().subscriptions.insert(*filter, start, owner);
             self.watched = true;
         }
         Ok(Outcome::Found(existed))

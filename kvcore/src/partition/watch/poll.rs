@@ -18,7 +18,7 @@ use crate::partition::replica::Replica;
 use crate::partition::{apply, records};
 use crate::types::coordination::Coordination;
 use crate::types::watch::{Filter, Journaled};
-use crate::types::{Error, Kind, Result, Revision, limits};
+use crate::types::{Command, Error, Kind, Mutation, Outcome, Owner, Result, Revision, limits};
 
 /// The point at which a subscription was known to be active.
 pub struct Subscribed {
@@ -83,6 +83,7 @@ impl Replica {
     pub async fn subscribe(
         &self,
         filter: &Filter,
+        owner: Owner,
         journal_bytes: u64,
         admit: impl FnOnce() -> Result<()>,
     ) -> Result<Subscribed> {
@@ -91,17 +92,27 @@ impl Replica {
             return Ok(subscribed);
         }
         admit()?;
-        if self.feed.lock().subscriptions.weight() >= limits::SUBSCRIPTION_BYTES {
-            let unused = self.feed.lock().subscriptions.select_unused(u64::MAX);
+        let too_many = || {
+            let message = "too many different keys and prefixes are watched, in total or by this caller; watch a common prefix instead";
+            Err(Error::new(Kind::Overloaded, message).with("subscriptions", self.watch_counts().0))
+        };
+        if self.feed.lock().subscriptions.is_full_for(owner, &filter.key) {
+            let unused = {
+                let shared = &mut *self.feed.lock();
+                shared.subscriptions.select_for_eviction(shared.header.position)
+            };
             if unused.is_empty() {
-                let message = "too many different keys and prefixes are watched; watch a common prefix instead";
-                return Err(Error::new(Kind::Overloaded, message)
-                    .with("subscriptions", self.watch_counts().0));
+                return too_many();
             }
             self.unsubscribe(unused).await?;
         }
         let subscribe = Coordination::Subscribe { filter: filter.copied(), journal_bytes };
-        self.submit(subscribe).await?.into_result()?;
+        let command =
+            Command { owner, ..Command::without_session(Mutation::Coordinate(subscribe)) };
+        match self.proposer.submit(command, Box::new(())).await? {
+            Outcome::Refused { .. } => return too_many(),
+            outcome => outcome.into_result()?,
+        };
         if let Some(subscription) = self.feed.lock().subscriptions.get_mut(filter.borrowed()) {
             subscription.ending = false;
         }
@@ -134,6 +145,24 @@ impl Replica {
 
     async fn unsubscribe(&self, filters: Vec<Filter>) -> Result<()> {
         self.submit(Coordination::Unsubscribe(filters)).await?.into_result().map(drop)
+    }
+
+    /// Whether the journal may grow beyond `bytes`.
+    pub fn history_exceeds(&self, bytes: u64) -> bool {
+        let shared = self.feed.lock();
+        shared.subscriptions.len() > 0 && shared.header.budget > bytes
+    }
+
+    /// Sets the size of the journal, by repeating a subscription.
+    ///
+    /// # Errors
+    /// As [`write`](Replica::write).
+    pub async fn limit_history(&self, journal_bytes: u64) -> Result<()> {
+        let Some(filter) = self.feed.lock().subscriptions.any() else { return Ok(()) };
+        self.submit(Coordination::Subscribe { filter, journal_bytes })
+            .await?
+            .into_result()
+            .map(drop)
     }
 
     /// Whether it is time for [`end_unused_subscriptions`](Replica::end_unused_subscriptions).

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::types::watch::Filter;
+use crate::types::{Owner, Shares, limits};
 
 /// A subscription that no poll has named for this long is unused.
 pub(super) const UNUSED: Duration = Duration::from_secs(60);
@@ -66,10 +67,11 @@ impl PartialEq for Key {
 
 impl Eq for Key {}
 
-/// A subscription. Only `start` is replicated.
+/// A subscription. Only `start` and `owner` are replicated.
 pub(super) struct Subscription {
     /// Matching changes after this position are journaled.
     pub(super) start: u64,
+    owner: Owner,
     /// The journal's position at its last use on this replica, and the [second](Subscriptions::second); 0 before the first.
     used_position: u64,
     used_second: u32,
@@ -83,14 +85,16 @@ pub(super) struct Subscriptions {
     prefixes: BTreeMap<Key, Subscription>,
     /// The number of prefixes of each length.
     lengths: BTreeMap<usize, usize>,
-    weight: usize,
+    weight: Shares,
+    /// The last second in which no subscription was found unused.
+    all_used: u32,
     created: Instant,
 }
 
 impl Default for Subscriptions {
     fn default() -> Subscriptions {
-        let (keys, prefixes, lengths) = Default::default();
-        Subscriptions { keys, prefixes, lengths, weight: 0, created: Instant::now() }
+        let (keys, prefixes, lengths, weight) = Default::default();
+        Subscriptions { keys, prefixes, lengths, weight, all_used: 0, created: Instant::now() }
     }
 }
 
@@ -108,9 +112,21 @@ impl Subscriptions {
         self.keys.len() + self.prefixes.len()
     }
 
-    /// The bytes that count towards the partition's limit.
-    pub(super) fn weight(&self) -> usize {
-        self.weight
+    /// Whether a subscription to `key` would exceed its owner's share.
+    pub(super) fn exceeds_share(&self, owner: Owner, key: &[u8]) -> bool {
+        self.weight.would_exceed(owner, OVERHEAD + key.len(), limits::SUBSCRIPTION_BYTES)
+    }
+
+    /// The same, or whether the partition's limit is reached.
+    pub(super) fn is_full_for(&self, owner: Owner, key: &[u8]) -> bool {
+        self.weight.total() >= limits::SUBSCRIPTION_BYTES || self.exceeds_share(owner, key)
+    }
+
+    /// The filter of some subscription.
+    pub(super) fn any(&self) -> Option<Filter> {
+        let (exact, key) =
+            (!self.keys.is_empty(), self.keys.keys().chain(self.prefixes.keys()).next()?);
+        Some(Filter { exact, key: key.bytes() }.copied())
     }
 
     pub(super) fn get_mut(&mut self, filter: Filter<&[u8]>) -> Option<&mut Subscription> {
@@ -118,10 +134,16 @@ impl Subscriptions {
     }
 
     /// Adds a subscription that does not exist.
-    pub(super) fn insert(&mut self, Filter { exact, key }: Filter<&[u8]>, start: u64) {
-        let subscription = Subscription { start, used_position: 0, used_second: 0, ending: false };
+    pub(super) fn insert(
+        &mut self,
+        Filter { exact, key }: Filter<&[u8]>,
+        start: u64,
+        owner: Owner,
+    ) {
+        let subscription =
+            Subscription { start, owner, used_position: 0, used_second: 0, ending: false };
         self.map(exact).insert(Key::new(key), subscription);
-        self.weight += OVERHEAD + key.len();
+        self.weight.add(owner, OVERHEAD + key.len());
         if !exact {
             *self.lengths.entry(key.len()).or_default() += 1;
         }
@@ -129,10 +151,8 @@ impl Subscriptions {
 
     /// False if there is no such subscription.
     pub(super) fn remove(&mut self, Filter { exact, key }: Filter<&[u8]>) -> bool {
-        if self.map(exact).remove(key).is_none() {
-            return false;
-        }
-        self.weight -= OVERHEAD + key.len();
+        let Some(removed) = self.map(exact).remove(key) else { return false };
+        self.weight.remove(removed.owner, OVERHEAD + key.len());
         if !exact && let Some(count) = self.lengths.remove(&key.len()).filter(|count| *count > 1) {
             self.lengths.insert(key.len(), count - 1);
         }
@@ -159,6 +179,21 @@ impl Subscriptions {
         for subscription in all.filter(|it| !only_new || it.used_second == 0) {
             (subscription.used_second, subscription.used_position) = (second, position);
         }
+    }
+
+    /// Selects unused subscriptions to make room. The search holds up apply, so it is not repeated within a second of
+    /// finding nothing.
+    pub(super) fn select_for_eviction(&mut self, position: u64) -> Vec<Filter> {
+        if self.all_used == self.second() {
+            return Vec::new();
+        }
+        // Their subscribers may not have been answered yet.
+        self.touch_all(position, true);
+        let unused = self.select_unused(u64::MAX);
+        if unused.is_empty() {
+            self.all_used = self.second();
+        }
+        unused
     }
 
     /// Selects the unused subscriptions that were last used before a position, least recently used first, and marks them
@@ -198,7 +233,7 @@ mod tests {
         let mut all = Vec::from(keys.map(|key| filter(false, key)));
         all.push(filter(true, "a"));
         let mut set = Subscriptions::default();
-        all.iter().for_each(|filter| set.insert(*filter, 1));
+        all.iter().for_each(|filter| set.insert(*filter, 1, Owner(1)));
         while !all.is_empty() {
             let removed = all.remove(0);
             assert_eq!([set.remove(removed), set.remove(removed)], [true, false]);
@@ -207,7 +242,7 @@ mod tests {
                 assert_eq!(set.matches(key), all.iter().any(|filter| filter.matches(key)));
             }
         }
-        assert_eq!((set.len(), set.weight()), (0, 0));
+        assert_eq!((set.len(), set.weight.total()), (0, 0));
     }
 
     #[tokio::test(start_paused = true)]
@@ -215,7 +250,7 @@ mod tests {
         let mut set = Subscriptions::default();
         let [oldest, old, resumable, polled] = [LONG, "b", "c", "d"].map(|key| filter(false, key));
         for (start, filter) in (1..).zip([polled, resumable, old, oldest]) {
-            set.insert(filter, start);
+            set.insert(filter, start, Owner::NONE);
         }
         set.touch_all(10, true);
         tokio::time::advance(Duration::from_secs(1)).await;

@@ -7,7 +7,7 @@ use super::required;
 use crate::rpc::message::{self, commit_check, execute, executed, outcome};
 use crate::types::transaction::{Check, Part, Priority};
 use crate::types::{
-    Change, Command, Epoch, Error, Kind, Mutation, Outcome, PartitionId, Result, SessionId,
+    Change, Command, Epoch, Error, Kind, Mutation, Outcome, Owner, PartitionId, Result, SessionId,
 };
 
 /// A command as it is sent.
@@ -44,6 +44,7 @@ impl From<Command> for message::Execute {
             lowest_unanswered: command.lowest_unanswered,
             not_after_ms: command.not_after_ms,
             hops: 0,
+            owner: command.owner.0,
             operation,
         }
     }
@@ -95,6 +96,7 @@ impl TryFrom<message::Execute> for Command {
             sequence: execute.sequence,
             lowest_unanswered: execute.lowest_unanswered,
             not_after_ms: execute.not_after_ms,
+            owner: Owner(execute.owner),
             mutation,
         })
     }

@@ -224,6 +224,7 @@ mod tests {
             },
         ] {
             let command = Command {
+                owner: Default::default(),
                 session: SessionId(1),
                 sequence: 2,
                 lowest_unanswered: 3,

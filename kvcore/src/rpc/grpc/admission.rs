@@ -23,6 +23,7 @@ use super::sending::Sending;
 use super::status::status;
 use super::{PREFIX, QUESTION, gzip};
 use crate::rpc::gateway::Call;
+use crate::rpc::handler::Origin;
 use crate::types::{Budget, Error, Kind, Result, Room, limits};
 
 /// How long a call may take that does not say so itself.
@@ -87,12 +88,12 @@ impl Service<http::Request<Body>> for Gate {
             }
             return Box::pin(self.routes.call(request));
         };
-        let room = match budget.take(CALL) {
+        let origin: Origin = request.extensions_mut().remove().unwrap_or_default();
+        let room = match budget.take_for(origin.owner, CALL) {
             Ok(room) => Arc::new(room),
             Err(error) => return Box::pin(std::future::ready(Ok(status(&error).into_http()))),
         };
         let (deadline, end, said) = deadline(request.headers());
-        let origin = request.extensions_mut().remove().unwrap_or_default();
         request.extensions_mut().insert(Call { origin, deadline, said, room: Arc::clone(&room) });
         let held = Arc::clone(&room);
         let request = request.map(|body| {

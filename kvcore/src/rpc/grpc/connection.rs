@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::connection_limit::Slot;
 use crate::rpc::link::activity::{Active, Activity, Usage};
-use crate::types::Result;
+use crate::types::{Owner, Result};
 
 /// How long whoever connects may take until the hello is said.
 const HELLO: Duration = Duration::from_secs(5);
@@ -85,6 +85,11 @@ impl Doorbell {
             first
         });
         first.then(|| Door(self.clone()))
+    }
+
+    /// Counts the connection in a user's share.
+    pub(super) fn charge(&self, user: Owner) -> Result<()> {
+        self.slot.charge(user)
     }
 
     /// Notes that a plain call has come, unless the connection is one too many.

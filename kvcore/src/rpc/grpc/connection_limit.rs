@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::types::os::{descriptor_limit, reserved_descriptors};
-use crate::types::{Error, Kind, Result};
+use crate::types::{Budget, Error, Kind, Owner, Result, Room};
 
 /// Connections that one listener holds, besides the excess ones.
 const CONNECTIONS: usize = 4096;
@@ -21,18 +21,28 @@ const GUARANTEED: usize = 16;
 pub(super) struct Admission {
     regular: Arc<Semaphore>,
     excess: Arc<Semaphore>,
+    /// Counts the connections of each user.
+    users: Budget,
 }
 
 /// The slot of one connection.
 pub(super) struct Slot {
     permit: Mutex<Option<OwnedSemaphorePermit>>,
     excess: bool,
+    users: Budget,
+    charged: Mutex<Option<Room>>,
 }
 
 impl Admission {
     pub(super) fn new() -> Admission {
         let excess = Semaphore::new(reserved_descriptors() as usize / 8);
-        Admission { regular: Arc::new(Semaphore::new(CONNECTIONS)), excess: Arc::new(excess) }
+        let available = descriptor_limit().saturating_sub(reserved_descriptors()) as usize;
+        let users = Budget::new(available.clamp(GUARANTEED, CONNECTIONS));
+        Admission {
+            users,
+            regular: Arc::new(Semaphore::new(CONNECTIONS)),
+            excess: Arc::new(excess),
+        }
     }
 
     /// A slot for an accepted socket; `None` if it must be closed at once.
@@ -43,11 +53,31 @@ impl Admission {
         let excess = !allowed || self.regular.available_permits() == 0;
         let permit =
             if excess { &self.excess } else { &self.regular }.clone().try_acquire_owned().ok()?;
-        Some(Slot { permit: Mutex::new(Some(permit)), excess })
+        Some(Slot {
+            permit: Mutex::new(Some(permit)),
+            excess,
+            users: self.users.clone(),
+            charged: Mutex::default(),
+        })
     }
 }
 
 impl Slot {
+    /// Counts the connection in the share of its first user.
+    ///
+    /// # Errors
+    /// `Overloaded` if that share is used up.
+    pub(super) fn charge(&self, user: Owner) -> Result<()> {
+        let mut charged = self.charged.lock();
+        if charged.is_none() {
+            *charged = Some(self.users.take_for(user, 1).map_err(|_| {
+                let message = "this user has too many connections to the node; close idle clients";
+                Error::new(Kind::Overloaded, message).with("connection_limit", self.users.limit())
+            })?);
+        }
+        Ok(())
+    }
+
     /// # Errors
     /// `Overloaded` if a client may not keep this connection.
     pub(super) fn check_client(&self) -> Result<()> {
@@ -60,5 +90,21 @@ impl Slot {
     /// Frees an excess slot for the next handshake, once its connection has turned out to be a node's.
     pub(super) fn greeted(&self) {
         self.permit.lock().take_if(|_| self.excess);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_user_cannot_take_every_connection() {
+        let admission = Admission { users: Budget::new(64), ..Admission::new() };
+        let connect = |user| admission.admit(3).filter(|slot| slot.charge(Owner(user)).is_ok());
+        let mut held: Vec<_> = std::iter::from_fn(|| connect(1)).collect();
+        assert_eq!(held.len(), 56);
+        assert!(connect(2).is_some());
+        held.pop().unwrap().charge(Owner(1)).unwrap();
+        assert!(connect(1).is_some());
     }
 }

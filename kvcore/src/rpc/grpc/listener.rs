@@ -24,16 +24,16 @@ use tonic::body::Body;
 use tonic::codegen::{Service as _, http};
 
 use super::admission::Gate;
-use super::connection::Connection;
+use super::connection::{Connection, Doorbell};
 use super::connection_limit::Admission;
 use super::framing::LINK_PATH;
 use super::keepalive::Pings;
 use super::status::status;
 use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::security::{Remote, Security};
-use crate::types::Result;
 use crate::types::access::Principal;
 use crate::types::os::NotInherited;
+use crate::types::{Owner, Result};
 
 /// The pause after the system refused to accept, for want of descriptors, say.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -144,11 +144,11 @@ impl Acceptor {
         let first_byte = if security.tls.is_some() { connection.first_byte().await? } else { 0 };
         let (stream, remote) = security.accept(connection, first_byte, local, peer).await?;
         let _plaintext = (!remote.is_encrypted()).then(|| self.transport.plaintext.clone());
-        let checks = AtomicUsize::new(0);
+        let (checks, source) = (AtomicUsize::new(0), (peer.ip(), Owner::connection(peer)));
         let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
             let (mut gate, mut request) = (self.gate.clone(), request.map(Body::new));
             request.extensions_mut().insert(bell.clone());
-            let authenticated = self.authenticate(&remote, peer.ip(), &checks, &mut request);
+            let authenticated = self.authenticate(&remote, source, &bell, &checks, &mut request);
             let handler = self.handler.clone();
             async move {
                 if let Err(error) = authenticated {
@@ -178,7 +178,8 @@ impl Acceptor {
     fn authenticate(
         &self,
         remote: &Remote,
-        ip: IpAddr,
+        (ip, owner): (IpAddr, Owner),
+        bell: &Doorbell,
         checks: &AtomicUsize,
         request: &mut http::Request<Body>,
     ) -> Result<()> {
@@ -191,8 +192,12 @@ impl Acceptor {
         }
         let origin = match &self.handler {
             Some(handler) => handler.authenticate(principal, Some(ip)),
-            None => principal.map(|principal| Origin { principal, ip: Some(ip) }),
+            None => principal.map(|principal| Origin { principal, ip: Some(ip), owner }),
         };
+        let origin = origin.and_then(|origin| match origin.principal.may_be_node() {
+            true => Ok(Origin { owner, ..origin }),
+            false => bell.charge(origin.owner).map(|()| origin),
+        });
         if request.uri().path() == LINK_PATH {
             request.extensions_mut().insert(LinkOrigin::new(origin));
         } else if !health || origin.is_ok() {

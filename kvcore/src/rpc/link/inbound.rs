@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::Either;
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::activity::{Active, Activity, Usage};
@@ -15,7 +14,7 @@ use super::{LONGEST_WAIT, Link, usage};
 use crate::rpc::convert;
 use crate::rpc::handler::{Caller, Handler, answer};
 use crate::rpc::message::{Coordinate, Execute, Request, coordinate, execute, request};
-use crate::types::{Budget, Consistency, Error, Kind, Result, Room};
+use crate::types::{Budget, Consistency, Error, Kind, Owner, Result, Room};
 
 /// Requests of each class that one link may have handled at once.
 const REQUESTS: usize = 4096;
@@ -63,7 +62,8 @@ pub(crate) struct Held {
 
 /// What a request holds while it is handled.
 pub(crate) struct Permit {
-    _request: OwnedSemaphorePermit,
+    _request: Room,
+    owner: Owner,
     /// None for a poll, which holds little and ends by itself if its client is gone.
     _active: Option<Active>,
     activity: Activity,
@@ -83,7 +83,10 @@ impl Permit {
         let limit = self.answers.limit();
         let room = match bytes <= self.room.bytes() {
             true => self.room.split(bytes),
-            false => self.answers.take(bytes.min(limit)).map_err(|_| self.refusal(bytes, limit))?,
+            false => self
+                .answers
+                .take_for(self.owner, bytes.min(limit))
+                .map_err(|_| self.refusal(bytes, limit))?,
         };
         Ok(Held { _room: room, _active: self.activity.begin(Usage::Call) })
     }
@@ -104,9 +107,10 @@ pub(crate) struct Serving {
     handler: Option<Arc<dyn Handler>>,
     caller: Arc<Caller>,
     budgets: Budgets,
-    replicas: Arc<Semaphore>,
-    others: Arc<Semaphore>,
-    waiting: Arc<Semaphore>,
+    /// These three count requests.
+    replicas: Budget,
+    others: Budget,
+    waiting: Budget,
     tasks: JoinSet<()>,
     /// The tasks by their calls; of those that are done some may be left.
     running: HashMap<u64, AbortHandle>,
@@ -125,9 +129,9 @@ impl Serving {
             handler,
             caller,
             budgets,
-            replicas: Arc::new(Semaphore::new(REQUESTS)),
-            others: Arc::new(Semaphore::new(REQUESTS)),
-            waiting: Arc::new(Semaphore::new(REQUESTS)),
+            replicas: Budget::new(REQUESTS),
+            others: Budget::new(REQUESTS),
+            waiting: Budget::new(REQUESTS),
             tasks: JoinSet::new(),
             running: HashMap::new(),
         }
@@ -208,7 +212,11 @@ impl Serving {
             }) => (&self.waiting, &self.budgets.waiting),
             _ => (&self.others, &self.budgets.others),
         };
-        let request = Arc::clone(requests).try_acquire_owned().map_err(|_| {
+        // Only a link between nodes carries the requests of several owners.
+        let (origin, is_node) = (&self.caller.origin, self.caller.node.is_some());
+        let forwarded = origin.forwarded_for(body);
+        let owner = forwarded.unwrap_or(if is_node { Owner::NONE } else { origin.owner });
+        let request = requests.take_for(forwarded.unwrap_or_default(), 1).map_err(|_| {
             Error::new(
                 Kind::Overloaded,
                 "too many requests in flight from one connection; retry later",
@@ -216,7 +224,7 @@ impl Serving {
             .with("limit", REQUESTS)
         })?;
         // One that is larger than all there is goes alone.
-        let room = budget.take(bytes.min(budget.limit())).map_err(|_| {
+        let room = budget.take_for(owner, bytes.min(budget.limit())).map_err(|_| {
             Error::new(Kind::Overloaded, "too many bytes of requests in flight; retry later")
                 .with("bytes", bytes)
                 .with("limit", budget.limit())
@@ -224,7 +232,15 @@ impl Serving {
         let answers = self.budgets.answers.clone();
         let activity = self.link.activity().clone();
         let _active = (usage(body) == Usage::Call).then(|| activity.begin(Usage::Call));
-        Ok(Permit { _request: request, _active, activity, room, answers, changes: changes(body) })
+        Ok(Permit {
+            _request: request,
+            owner,
+            _active,
+            activity,
+            room,
+            answers,
+            changes: changes(body),
+        })
     }
 
     /// Stops what still runs, and waits until it has stopped.

@@ -79,7 +79,7 @@ async fn greet(
     handshake::send(&mut outgoing, ours).await?;
     let theirs = handshake::receive(&mut incoming).await?;
     let (caller, sequences) =
-        upgrade()?.admit(theirs, Origin { principal, ip: None }).map_err(unreachable)?;
+        upgrade()?.admit(theirs, Origin { principal, ..Origin::default() }).map_err(unreachable)?;
     match target {
         Target::Node(node) | Target::Bulk(node) if caller.node != Some(*node) => {
             Err(Error::new(Kind::Unavailable, "another node answers at the address")

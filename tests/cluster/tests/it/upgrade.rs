@@ -129,11 +129,11 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
     cluster.seats[2].kill();
     assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
     cluster.seats[2].start();
-    eventually(PATIENCE, "level 6", || {
+    eventually(PATIENCE, "level 7", || {
         let finalized = upgrade("finalize");
         upgrade("status")
             .stdout
-            .starts_with("feature level 6")
+            .starts_with("feature level 7")
             .then_some(())
             .ok_or(finalized.stderr)
     });

@@ -74,6 +74,7 @@ impl CoordinationFront for Front {
         call: Call,
     ) -> Reply<BoxStream<'static, Result<message::WatchResponse>>> {
         let (client, handler) = (self.writer(&call.origin), self.handler.clone());
+        let quota = Some(self.watches.quota(call.origin.owner));
         async move {
             let filter = match convert::required(request.target, "key or prefix")? {
                 watch_request::Target::Key(key) => Filter { exact: true, key },
@@ -81,7 +82,7 @@ impl CoordinationFront for Front {
             };
             let cursor = Some(request.cursor).filter(|cursor| !cursor.is_empty());
             let query = WatchQuery { filter, initial: request.initial, mark_synced: true, cursor };
-            let watch = client.watch(query, call.left().min(OPENING)).await?;
+            let watch = client.watch_within(query, quota, call.left().min(OPENING)).await?;
             let first = message::WatchResponse { cursor: watch.cursor(), ..Default::default() };
             let streaming = Streaming { watch, call, serves: handler.serves(), handler };
             let rest = stream::unfold(Some(streaming), |streaming| async move {

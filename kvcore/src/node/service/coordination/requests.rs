@@ -19,7 +19,8 @@ use crate::rpc::message::{self, execute, executed};
 use crate::types::expiry::{LeaseId, Ttl, check_renewed_ttl, check_ttl};
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{
-    Command, Consistency, Error, Kind, Layout, Limits, PartitionId, Result, Room, level, limits,
+    Command, Consistency, Error, Kind, Layout, Limits, Owner, PartitionId, Result, Room, level,
+    limits,
 };
 
 /// The history that a cluster keeps for watches, and the bounds of a partition's share, in bytes.
@@ -100,7 +101,7 @@ pub(in crate::node::service) async fn serve(
     };
     require_level(core, replica, level::COORDINATION, feature).await?;
     let result = match step {
-        Step::Subscribe(request) => subscribe(core, replica, request).await,
+        Step::Subscribe(request) => subscribe(core, replica, request, Owner(execute.owner)).await,
         Step::Poll(request) => poll(core, replica, request, timeout).await,
         Step::Lease(message::LeaseCall { lease, action: Some(action) })
             if !matches!(action, Action::GrantMs(_)) =>
@@ -152,20 +153,25 @@ pub(in crate::node::service) async fn read_ttls(
     Ok(executed::Result::Ttls(message::Ttls { ttls: ttls.collect() }))
 }
 
-async fn subscribe(
-    core: &Core,
-    replica: &Replica,
-    request: &message::Subscribe,
-) -> Result<executed::Result> {
-    let filter = convert::required(request.filter.clone(), "filter")?.into();
+/// One partition's part of the history. It shrinks as partitions split.
+pub(super) fn journal_bytes(core: &Core) -> u64 {
     let total = match core.config.data_dir {
         Some(_) => JOURNAL_BYTES,
         None => JOURNAL_BYTES.min(core.config.storage.memory_limit / MEMORY_SHARE),
     };
-    let share =
-        (total / u64::from(core.state().layout()?.count())).clamp(LEAST_JOURNAL, LARGEST_JOURNAL);
+    let partitions = core.state().layout().map_or(1, |layout| layout.count());
+    (total / u64::from(partitions)).clamp(LEAST_JOURNAL, LARGEST_JOURNAL)
+}
+
+async fn subscribe(
+    core: &Core,
+    replica: &Replica,
+    request: &message::Subscribe,
+    owner: Owner,
+) -> Result<executed::Result> {
+    let filter = convert::required(request.filter.clone(), "filter")?.into();
     let Subscribed { position, revision, oldest } =
-        replica.subscribe(&filter, share, || core.space.admit(true)).await?;
+        replica.subscribe(&filter, owner, journal_bytes(core), || core.space.admit(true)).await?;
     let cluster = convert::cluster_bytes(Some(core.cluster));
     Ok(executed::Result::Subscribed(message::Subscribed { position, revision, oldest, cluster }))
 }

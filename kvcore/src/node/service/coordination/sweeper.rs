@@ -1,4 +1,4 @@
-//! Expires keys and leases and ends unused subscriptions in the partitions that this node leads.
+//! Expires keys and leases, ends unused subscriptions and limits watch history in the partitions that this node leads.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::MissedTickBehavior;
 
 use super::leases;
+use super::requests::journal_bytes;
 use crate::node::context::Core;
 use crate::partition::Replica;
 use crate::types::coordination::LeaseStep;
@@ -29,6 +30,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 enum Job {
     Keys,
     Subscriptions,
+    History,
     Lease(LeaseId),
 }
 
@@ -49,9 +51,10 @@ pub(crate) async fn run(core: Arc<Core>) {
         if core.state().level < level::COORDINATION {
             continue;
         }
+        let history = journal_bytes(&core);
         for replica in core.host.replicas().iter() {
             let partition = replica.partition();
-            for job in due(replica) {
+            for job in due(replica, history) {
                 let busy = || {
                     running
                         .range((partition, Job::Keys)..=(partition, Job::Lease(LeaseId(u64::MAX))))
@@ -67,7 +70,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-fn due(replica: &Replica) -> Vec<Job> {
+fn due(replica: &Replica, history: u64) -> Vec<Job> {
     // First, because it also notes when a term has begun.
     let leases = replica.overdue_leases(LEASES, true).into_iter().map(Job::Lease);
     let (subscriptions, polls, _) = replica.watch_counts();
@@ -82,7 +85,8 @@ fn due(replica: &Replica) -> Vec<Job> {
     }
     let keys = replica.expiry_is_due().then_some(Job::Keys);
     let subscriptions = replica.subscriptions_are_due().then_some(Job::Subscriptions);
-    keys.into_iter().chain(subscriptions).chain(leases).collect()
+    let history = replica.history_exceeds(history).then_some(Job::History);
+    keys.into_iter().chain(subscriptions).chain(history).chain(leases).collect()
 }
 
 async fn work(
@@ -96,6 +100,7 @@ async fn work(
         match job {
             Job::Keys => replica.expire_keys(&core.expiry).await,
             Job::Subscriptions => replica.end_unused_subscriptions().await,
+            Job::History => replica.limit_history(journal_bytes(core)).await,
             Job::Lease(lease) => leases::end(core, &replica, lease, LeaseStep::Expire).await,
         }
     };

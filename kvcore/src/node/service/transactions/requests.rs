@@ -10,7 +10,7 @@ use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
 use crate::types::transaction::Part;
-use crate::types::{Change, Command, Result, Room, level};
+use crate::types::{Change, Command, Owner, Result, Room, level};
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::node::service) async fn transact(
@@ -30,7 +30,7 @@ pub(in crate::node::service) async fn transact(
             let footprint = convert::part_of(&commit)?.accesses().collect();
             let hold = Duration::from_millis(reserve.hold_ms.into());
             Some(executed::Result::Granted(
-                replica.reserve(priority, footprint, timeout / 2, hold).await,
+                replica.reserve(Owner(execute.owner), priority, footprint, timeout / 2, hold).await,
             ))
         }
         _ => {
