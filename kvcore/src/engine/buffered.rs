@@ -320,6 +320,11 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         self.shared.engine.flush()
     }
 
+    fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
+        self.shared.hand_down_all(CATCHING_UP)?;
+        self.shared.engine.reclaim(wanted)
+    }
+
     fn wants_flush(&self) -> bool {
         self.shared.engine.wants_flush()
     }

@@ -232,6 +232,15 @@ pub trait Engine: Send + Sync + Debug + 'static {
         false
     }
 
+    /// Frees the disk space of deleted keys, step by step while `wanted` holds. Blocks.
+    ///
+    /// # Errors
+    /// As [`flush`](Engine::flush). After `StorageFull`, the engine may report a [`failure`](Engine::failure) of that
+    /// kind, to be reopened before the next attempt.
+    fn reclaim(&self, _wanted: &dyn Fn() -> bool) -> Result<()> {
+        Ok(())
+    }
+
     /// Copies what a view holds in these ranges, run by run, on demand: each call of `next` makes the
     /// next run, in the order of the ranges. Any view will do, also one of another engine.
     ///

@@ -181,6 +181,10 @@ impl Engine for DiskEngine {
         self.engine().map_or(Ok(()), |engine| engine.check_in_place())
     }
 
+    fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
+        self.engine()?.reclaim(wanted)
+    }
+
     fn wants_flush(&self) -> bool {
         self.engine().is_ok_and(|engine| engine.wants_flush())
     }

@@ -12,7 +12,7 @@
 //! On a full disk, flushes fail and RocksDB rejects writes while reads continue. It checks free
 //! space every five seconds and resumes once a memtable fits. A compaction that ran out of space is
 //! retried every second. Any other flush or compaction error is fatal (`error`,
-//! [`Engine::failure`]); `disk` reopens or salvages the database.
+//! [`Engine::failure`]); `disk` reopens or salvages the database. `reclaim` frees the space of deleted keys.
 //!
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
 //! `run_writer` writes such a file pair by pair, on Linux through `spool`.
@@ -24,6 +24,7 @@ mod error;
 mod export;
 mod import;
 mod options;
+mod reclaim;
 mod run_writer;
 #[cfg(target_os = "linux")]
 mod spool;
@@ -49,6 +50,7 @@ pub use stopped::{Files, StoppedEngine};
 
 use self::backlog::Backlog;
 use self::error::Failure;
+use self::reclaim::Reclaim;
 use self::view::RocksView;
 use super::{Batch, Content, Engine, Family, Operation, Part, Ranges, Run, RunWriter, Runs, View};
 use crate::types::os::{PinnedPath, create_private_dir};
@@ -67,6 +69,7 @@ pub struct RocksEngine {
     cached: ReadOptions,
     failure: Failure,
     backlog: Backlog,
+    reclaim: Reclaim,
     /// Numbers the imports.
     imports: AtomicU64,
     /// Set by a scan that had to skip many tombstones while the memtable held many.
@@ -101,6 +104,7 @@ impl RocksEngine {
             cached,
             failure: Failure::default(),
             backlog: Backlog::new(),
+            reclaim: Reclaim::default(),
             imports: AtomicU64::new(0),
             slowed: Arc::default(),
         })
@@ -237,7 +241,12 @@ impl Engine for RocksEngine {
             Family::Meta => meta,
         };
         let mut writes = WriteBatch::with_capacity_bytes(bytes);
+        let mut deletes = false;
         for operation in operations {
+            deletes |= matches!(
+                operation,
+                Operation::Delete { family: Family::Data, .. } | Operation::DeleteRange { .. }
+            );
             match operation {
                 Operation::Put { family, key, value } => writes.put_cf(handle(family), key, value),
                 Operation::Delete { family, key } => writes.delete_cf(handle(family), key),
@@ -246,12 +255,16 @@ impl Engine for RocksEngine {
                 }
             }
         }
-        self.put(writes)
+        self.put(writes)?;
+        if deletes {
+            self.reclaim.note_deletes();
+        }
+        Ok(())
     }
 
     fn failure(&self) -> Option<Error> {
         // What is final is remembered there; what is not is of no account here.
-        self.probe().err().and_then(|_| self.failure.get())
+        self.probe().err().and_then(|_| self.failure.get()).or_else(|| self.reclaim.failure())
     }
 
     fn check_in_place(&self) -> Result<()> {
@@ -282,6 +295,10 @@ impl Engine for RocksEngine {
         options.set_wait(true);
         let flushed = self.database.flush_cfs_opt(&[data, meta], &options);
         flushed.map_err(error::on_write)
+    }
+
+    fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
+        self.reclaim.run(self, wanted)
     }
 
     fn wants_flush(&self) -> bool {

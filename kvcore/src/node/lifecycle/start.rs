@@ -26,7 +26,7 @@ use crate::node::context::{Core, Departure};
 use crate::node::health::{check_quorum, disk_monitor, disk_stall, failover, liveness, report};
 use crate::node::host::Host;
 use crate::node::rebalance::{catch_up, executor, scheduler};
-use crate::node::replicas::{log_compaction, quiescence, reconciler, scrub, splitter};
+use crate::node::replicas::{log_compaction, quiescence, reclaim, reconciler, scrub, splitter};
 use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::transactions::resolver;
@@ -124,6 +124,7 @@ impl Node {
         tasks.spawn(disk_monitor::run(core.clone(), keeper).boxed());
         tasks.spawn(disk_stall::run(core.clone()).boxed());
         tasks.spawn(log_compaction::run(core.clone()).boxed());
+        tasks.spawn(reclaim::run(core.clone()).boxed());
         tasks.spawn(liveness::run(core.clone()).boxed());
         tasks.spawn(executor::run(core.clone()).boxed());
         tasks.spawn(scheduler::run(core.clone()).boxed());

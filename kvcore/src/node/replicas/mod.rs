@@ -3,12 +3,14 @@
 //! - `reconciler` matches the running replicas to the cluster metadata and recovers from disk
 //!   failures.
 //! - `log_compaction` keeps the logs within their budget.
+//! - `reclaim` frees the space of deleted keys on a full disk.
 //! - `quiescence` suspends heartbeats and timers in idle groups.
 //! - `scrub` reads all stored data slowly, to find corruption.
 //! - `splitter` drives the splits of replicas, and `split_copy` builds their children.
 
 pub(super) mod log_compaction;
 pub(super) mod quiescence;
+pub(super) mod reclaim;
 pub(super) mod reconciler;
 pub(super) mod scrub;
 mod split_copy;

@@ -369,8 +369,9 @@ impl Storage {
         self.check_in_place()?;
         self.staging.check_at_rest()?;
         // A sector that cannot be read makes it fail again as soon as it is merged.
-        let again = self.reopened.lock().is_some_and(|when| when.elapsed() < AGAIN);
         let failure = self.engine.failure();
+        let again = self.reopened.lock().is_some_and(|when| when.elapsed() < AGAIN)
+            && failure.as_ref().is_some_and(|it| it.kind() != Kind::StorageFull);
         if failure.is_some() {
             self.staging.lost();
         }

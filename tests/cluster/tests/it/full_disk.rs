@@ -5,7 +5,8 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Ledger, Load, Plan, Seat, Stage, Volume, eventually, patient};
-use kvcore::api::{CallOptions, Client, ClientOptions, Kind, PartitionId, Retune};
+use kvcore::api::{Bytes, CallOptions, Client, ClientOptions, Kind, PartitionId, Retune};
+use kvcore::types::Token;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long writes may take to go on once there is space.
@@ -371,4 +372,33 @@ fn a_split_waits_for_disk_space_and_says_so() {
         count => Err(count),
     });
     held.check(&client).unwrap();
+}
+
+#[test]
+fn deleting_the_keys_that_filled_the_disk_makes_it_writable() {
+    let stage = Stage::new();
+    let Some(volume) = volume(&stage, "small") else { return };
+    let cluster =
+        Cluster::found(vec![stage.seat("full").on_volume(volume)], &flags("--partitions=4"));
+    let client = patient(&cluster.endpoints());
+    let brief = || CallOptions { timeout: Some(Duration::from_secs(2)), ..CallOptions::default() };
+    // Incompressible.
+    let value = (0..1_u32 << 16).flat_map(|n| Token::of(&n.to_le_bytes()).0.to_le_bytes());
+    let (value, mut stored, mut refused) = (Bytes::from_iter(value), 0, 0);
+    let put = |n: u64| client.put(format!("t/{n}").into(), value.clone(), brief()).wait();
+    // A full node first gives up log space, which lets some more puts in.
+    while refused < 8 {
+        match put(stored) {
+            Ok(_) => (stored, refused) = (stored + 1, 0),
+            Err(_) => {
+                refused += 1;
+                std::thread::sleep(Duration::from_millis(500));
+            }
+        }
+    }
+    assert_eq!(put(stored).unwrap_err().kind(), Kind::StorageFull);
+    client.delete_prefix("t/".into(), false, CallOptions::default()).wait().unwrap();
+    for n in 0..stored / 4 {
+        eventually(PATIENCE, "the space to be free", || put(n));
+    }
 }

@@ -1,0 +1,90 @@
+//! Compacts the ranges with tombstones on a full disk, where no further writes come to trigger that.
+//!
+//! After a compaction has run out of space, RocksDB starts none whose input is larger than the free space, however
+//! little it would write. Only reopening the database ends that state.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use itertools::Itertools;
+use rocksdb::properties::BACKGROUND_ERRORS;
+
+use super::options::MIB;
+use super::{RocksEngine, backlog, error, handle, options};
+use crate::engine::{Engine, Family};
+use crate::types::{Error, Kind, Result};
+
+/// The free space without which reopening might fail, and so stop reads too.
+const REOPEN_BYTES: u64 = MIB as u64;
+
+/// The state of one open database.
+#[derive(Default)]
+pub(super) struct Reclaim {
+    /// Whether there has been an attempt, and whether keys were deleted after the last one.
+    attempted: AtomicBool,
+    deleted: AtomicBool,
+    needs_reopen: AtomicBool,
+}
+
+impl Reclaim {
+    pub(super) fn note_deletes(&self) {
+        self.deleted.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn failure(&self) -> Option<Error> {
+        let message = "compaction ran out of disk space, and is retried because keys were deleted";
+        self.needs_reopen.load(Ordering::SeqCst).then(|| Error::new(Kind::StorageFull, message))
+    }
+
+    pub(super) fn run(&self, engine: &RocksEngine, wanted: &dyn Fn() -> bool) -> Result<()> {
+        let deleted = self.deleted.swap(false, Ordering::SeqCst);
+        if self.attempted.swap(true, Ordering::SeqCst) && !deleted {
+            return Ok(());
+        }
+        let failed_before = failures(engine) > 0;
+        let flushed = engine.flush().inspect_err(|_| self.note_deletes());
+        match flushed.and_then(|()| compact(engine, wanted)) {
+            Ok(complete) => self.attempted.store(complete, Ordering::SeqCst),
+            Err(error) => {
+                let free = rustix::fs::statvfs(engine.database.path())
+                    .map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
+                let refused = deleted && failed_before && error.kind() == Kind::StorageFull;
+                self.needs_reopen.fetch_or(refused && free >= REOPEN_BYTES, Ordering::SeqCst);
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A manual compaction reports failure only through this count.
+fn failures(engine: &RocksEngine) -> u64 {
+    engine.database.property_int_value(BACKGROUND_ERRORS).ok().flatten().unwrap_or(0)
+}
+
+/// Compacts from one file boundary to the next, which keeps the time and space of a step small. False if it stopped early.
+fn compact(engine: &RocksEngine, wanted: &dyn Fn() -> bool) -> Result<bool> {
+    let (database, before) = (&engine.database, failures(engine));
+    let files = || {
+        let all = database.live_files().map_err(error::on_read)?.into_iter();
+        Ok::<_, Error>(all.filter(|file| file.column_family_name == options::name(Family::Data)))
+    };
+    let bounds: BTreeSet<_> = files()?.map(|file| file.end_key).chain([None]).collect();
+    for (start, end) in bounds.iter().tuple_windows() {
+        if !wanted() {
+            return Ok(false);
+        }
+        if files()?.any(|it| it.num_deletions > 0 && it.start_key <= *end && it.end_key > *start) {
+            backlog::wait(engine, backlog::STALL - 3)?;
+            database.compact_range_cf(
+                handle(database, Family::Data)?,
+                start.as_ref(),
+                end.as_ref(),
+            );
+            if failures(engine) > before {
+                return Err(backlog::no_space());
+            }
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,29 @@
+//! Frees the space of deleted keys while the disk is full.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::node::context::Core;
+use crate::node::storage::space::Level;
+use crate::raft::blocking;
+
+/// The pause between attempts. It doubles with each one that fails, because that may have storage reopened.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(64);
+
+/// Runs until it is dropped.
+pub(crate) async fn run(core: Arc<Core>) {
+    let (mut pause, running) = (FIRST_PAUSE, Arc::new(()));
+    while core.storage.directory().is_some() {
+        tokio::time::sleep(pause).await;
+        if core.space.level() == Level::Plenty {
+            pause = FIRST_PAUSE;
+            continue;
+        }
+        let (engine, running) = (core.storage.engine(), Arc::downgrade(&running));
+        if let Err(error) = blocking(move || engine.reclaim(&|| running.strong_count() > 0)).await {
+            tracing::warn!(%error, "cannot free the space of deleted keys; delete more keys or free disk space");
+            pause = LONGEST_PAUSE.min(2 * pause);
+        }
+    }
+}
