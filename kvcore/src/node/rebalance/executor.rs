@@ -72,7 +72,11 @@ pub(crate) async fn run(core: Arc<Core>) {
                 moving.spawn(carry_out(core.clone(), replica.clone(), step));
             }
         }
-        backoff.update(core.stalled_peers());
+        backoff.update(
+            |it| state.members.contains_key(it),
+            &core.reachable(),
+            &core.stalled_peers(),
+        );
         if core.space.level() > Level::Plenty || core.is_stalled() {
             hand_away(&core, &led, &mut resting).await;
             hand_away_map(&core, &mut asked).await;

@@ -1,4 +1,5 @@
 //! Delays the return of leadership to a node that has failed, for twice as long after each further failure.
+//! A single lost link, as in a rolling restart, causes no delay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,25 +13,43 @@ const LONGEST: Duration = Duration::from_secs(320);
 /// A node that has been healthy for this long starts at [`FIRST`] again.
 const RESET: Duration = Duration::from_secs(900);
 
-/// For each node that has failed recently: when it was last seen failing, and for how long it must then be healthy.
+/// What one node has seen of its peers.
 #[derive(Default)]
-pub(super) struct LeaderBackoff(BTreeMap<NodeId, (Instant, Duration)>);
+pub(super) struct LeaderBackoff {
+    /// For each node that has failed recently: when it was last seen failing, and for how long it must then be healthy.
+    delays: BTreeMap<NodeId, (Instant, Duration)>,
+    /// The nodes that were linked and not stalled at the last update.
+    healthy: BTreeSet<NodeId>,
+}
 
 impl LeaderBackoff {
-    /// Records the nodes that are failing now. A failure during the delay only restarts it.
-    pub(super) fn update(&mut self, failing: BTreeSet<NodeId>) {
-        self.0.retain(|_, (seen, _)| seen.elapsed() < RESET);
-        for node in failing {
-            let (seen, delay) = self.0.entry(node).or_insert((Instant::now(), FIRST));
-            if std::mem::replace(seen, Instant::now()).elapsed() >= *delay {
-                *delay = LONGEST.min(2 * *delay);
+    /// Records the state of the members. A failure during the delay only restarts it.
+    pub(super) fn update(
+        &mut self,
+        is_member: impl Fn(&NodeId) -> bool,
+        linked: &BTreeSet<NodeId>,
+        stalled: &BTreeSet<NodeId>,
+    ) {
+        self.delays.retain(|node, (seen, _)| is_member(node) && seen.elapsed() < RESET);
+        let (before, now) =
+            (std::mem::replace(&mut self.healthy, linked - stalled), Instant::now());
+        for (node, (seen, delay)) in &mut self.delays {
+            if !self.healthy.contains(node)
+                && now - std::mem::replace(seen, now) >= *delay
+                && before.contains(node)
+            {
+                *delay = (2 * *delay).clamp(FIRST, LONGEST);
             }
+        }
+        for node in before.difference(&self.healthy).chain(stalled) {
+            let first = if stalled.contains(node) { FIRST } else { Duration::ZERO };
+            self.delays.entry(*node).or_insert((now, first));
         }
     }
 
     /// Whether the node may get its leaderships back.
     pub(super) fn allows(&self, node: NodeId) -> bool {
-        self.0.get(&node).is_none_or(|(seen, delay)| seen.elapsed() >= *delay)
+        self.delays.get(&node).is_none_or(|(seen, delay)| seen.elapsed() >= *delay)
     }
 }
 
@@ -38,22 +57,34 @@ impl LeaderBackoff {
 mod tests {
     use super::*;
 
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Has a healthy node fail for ten seconds, and returns the seconds until it may lead again.
+    async fn fail(backoff: &mut LeaderBackoff, stalls: bool) -> u64 {
+        let (node, none) = (BTreeSet::from([NodeId(1)]), BTreeSet::new());
+        let during = if stalls { &node } else { &none };
+        backoff.update(|_| true, &node, &none);
+        for _ in 0..10 {
+            tokio::time::advance(SECOND).await;
+            backoff.update(|_| true, during, during);
+        }
+        let recovered = Instant::now();
+        while !backoff.allows(NodeId(1)) {
+            assert!(backoff.allows(NodeId(2)));
+            tokio::time::advance(SECOND).await;
+            backoff.update(|_| true, &node, &none);
+        }
+        recovered.elapsed().as_secs()
+    }
+
     #[tokio::test(start_paused = true)]
     async fn the_delay_doubles_with_each_failure_until_the_node_stays_healthy() {
-        let (mut backoff, second) = (LeaderBackoff::default(), Duration::from_secs(1));
-        let delays = [5, 10, 20, 40, 80, 160, 320, 320].map(|delay| (second, delay));
-        for (healthy, expected) in delays.into_iter().chain([(RESET, 5)]) {
-            tokio::time::advance(healthy).await;
-            for _ in 0..10 {
-                tokio::time::advance(second).await;
-                backoff.update([NodeId(1)].into());
+        let mut backoff = LeaderBackoff::default();
+        for stalls in [true, false] {
+            for expected in [0, 5, 10, 20, 40, 80, 160, 320, 320].into_iter().skip(stalls.into()) {
+                assert_eq!(fail(&mut backoff, stalls).await, expected);
             }
-            let recovered = Instant::now();
-            while !backoff.allows(NodeId(1)) {
-                assert!(backoff.allows(NodeId(2)));
-                tokio::time::advance(second).await;
-            }
-            assert_eq!(recovered.elapsed().as_secs(), expected);
+            tokio::time::advance(RESET).await;
         }
     }
 }
