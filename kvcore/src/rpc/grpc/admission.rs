@@ -175,7 +175,10 @@ fn explained(response: http::Response<Body>) -> http::Response<Body> {
         "" => Error::new(kind, what),
         said => Error::new(kind, what).because(said),
     };
-    status(&error).into_http()
+    match refusal.message().contains("compressed-flag") {
+        true => gzip::malformed(&error).into_http(),
+        false => status(&error).into_http(),
+    }
 }
 
 /// The body of a request, which takes room for its message.

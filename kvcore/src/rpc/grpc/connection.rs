@@ -178,7 +178,8 @@ impl Connection {
     }
 }
 
-/// Returns when the connection's time is up. It counts as active for as long as no link does that for itself.
+/// Returns when the connection's time is up. It counts as active during the handshake. After that a link tracks its own
+/// activity, and a public connection is pinged like an idle one.
 async fn patience(
     mut stage: watch::Receiver<Stage>,
     active: Active,
@@ -189,10 +190,9 @@ async fn patience(
     let left = async {
         let greeted =
             stage.wait_for(|stage| matches!(stage, Stage::Visited | Stage::Greeted | Stage::Over));
-        let greeted =
-            tokio::time::timeout(HELLO, greeted).await.map(|stage| stage.map(|stage| *stage));
-        let _active = Some(active).filter(|_| !matches!(greeted, Ok(Ok(Stage::Greeted))));
-        if greeted.is_ok() {
+        let greeted = tokio::time::timeout(HELLO, greeted).await.is_ok();
+        drop(active);
+        if greeted {
             drop(stage.wait_for(|stage| *stage == Stage::Over).await);
         }
     };

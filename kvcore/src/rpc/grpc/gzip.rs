@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use flate2::write::MultiGzDecoder;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use tonic::Status;
 use tonic::codegen::http::HeaderMap;
+use tonic::{Code, Status};
 
 use super::PREFIX;
 use super::status::status;
@@ -43,6 +43,12 @@ pub(super) fn decompress(chunks: Chunks, limit: usize, room: Option<Arc<Room>>) 
     stream::try_unfold(decoder, next).boxed()
 }
 
+/// gRPC's specification requires `INTERNAL` for a message that cannot be decompressed. The details keep the error's kind.
+pub(super) fn malformed(error: &Error) -> Status {
+    let status = status(error);
+    Status::with_details(Code::Internal, status.message(), status.details().to_vec().into())
+}
+
 struct Decoder {
     chunks: Chunks,
     buffer: BytesMut,
@@ -63,7 +69,10 @@ impl Decoder {
                         _ => Ok(message),
                     }
                     .map(Some)
-                    .map_err(|error| status(&error));
+                    .map_err(|error| match error.kind() {
+                        Kind::InvalidArgument => malformed(&error),
+                        _ => status(&error),
+                    });
                 }
             }
             match self.chunks.try_next().await? {
@@ -116,7 +125,6 @@ mod tests {
     use flate2::write::GzEncoder;
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
-    use tonic::Code;
 
     use super::*;
     use crate::types::Budget;
@@ -164,7 +172,7 @@ mod tests {
             body.splice(at..if cut { body.len() } else { at + 1 }, [byte]);
             match decode(&body, STEP, usize::MAX) {
                 Ok(messages) => prop_assert_eq!(messages, [framed(0, payload)]),
-                Err(code) => prop_assert_eq!(code, Code::InvalidArgument),
+                Err(code) => prop_assert_eq!(code, if cut { Code::InvalidArgument } else { Code::Internal }),
             }
         }
     }

@@ -111,8 +111,10 @@ pub(in crate::rpc) async fn serve(
         None => serving.await,
         Some(reporting) => {
             tokio::select! {
-                () = serving => {}
+                // Reporting first, because the health service starts out as `SERVING`.
+                biased;
                 (never, _) = reporting => match never {},
+                () = serving => {}
             }
         }
     }
