@@ -254,6 +254,9 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant UnresolvedCut
 	$(SIM) --seeds 200 --plant ServingParent
 	$(SIM) --seeds 200 --plant UninheritedSessions
+	$(SIM) --seeds 200 --plant IgnoredStall
+	$(SIM) --seeds 200 --plant IgnoredZones
+	$(SIM) --seeds 200 --plant NoLeaderBackoff
 	$(SIM) --seeds 200 --plant WrongIdentity --quiet
 
 PYTEST := .venv/bin/python -m pytest -c python/pyproject.toml --rootdir .

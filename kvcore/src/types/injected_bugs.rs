@@ -45,6 +45,12 @@ pub enum Bug {
     ServingParent,
     /// The children of a split do not inherit their parent's sessions.
     UninheritedSessions,
+    /// A node does not notice that its disk has stalled.
+    IgnoredStall,
+    /// Metadata voters are chosen without regard to zones.
+    IgnoredZones,
+    /// A node gets its leaderships back at once, however often it has failed.
+    NoLeaderBackoff,
 }
 
 /// Whether that bug is planted.

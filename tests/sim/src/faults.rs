@@ -47,6 +47,7 @@ enum Kind {
     SlowLinks,
     LossyLinks,
     SlowDisk,
+    HungDisk,
     FailingSyncs,
     FailingReads,
     FullDisk,
@@ -83,7 +84,7 @@ const STAGE: Duration = Duration::from_millis(130);
 const DESTRUCTIVE: [Kind; 4] =
     [Kind::FailingReads, Kind::FlippedBit, Kind::LostDisk, Kind::OldCopy];
 
-const KINDS: [Kind; 19] = [
+const KINDS: [Kind; 20] = [
     Kind::Kill,
     Kind::PowerCut,
     Kind::TornWrites,
@@ -95,6 +96,7 @@ const KINDS: [Kind; 19] = [
     Kind::SlowLinks,
     Kind::LossyLinks,
     Kind::SlowDisk,
+    Kind::HungDisk,
     Kind::FailingSyncs,
     Kind::FailingReads,
     Kind::FullDisk,
@@ -321,7 +323,7 @@ impl Trouble {
                 self.spoil_links(kind, host, seats.len());
                 Some(Some(Cure::Links))
             }
-            Kind::SlowDisk | Kind::FailingSyncs | Kind::FailingReads => {
+            Kind::SlowDisk | Kind::HungDisk | Kind::FailingSyncs | Kind::FailingReads => {
                 let of_thousand = self.random.random_range(1..300);
                 let usual = Faults::default();
                 machine::set_faults(
@@ -331,6 +333,7 @@ impl Trouble {
                             sync: Duration::from_millis(1)..self.draw(&LASTS) / 4,
                             ..usual
                         },
+                        Kind::HungDisk => Faults { hung: true, ..usual },
                         Kind::FailingSyncs => Faults { failing_syncs: of_thousand, ..usual },
                         _ => Faults { failing_reads: of_thousand, ..usual },
                     },

@@ -19,6 +19,7 @@ mod retries;
 mod runs;
 mod scaling;
 mod scenario;
+mod sustained;
 mod transactions;
 
 use std::backtrace::Backtrace;

@@ -37,6 +37,7 @@ pub struct Seat {
     pub taken: bool,
     /// Set on the nodes that create the cluster.
     pub bootstrap_expect: Option<u16>,
+    pub zone: Option<String>,
     /// Draws the election timeout of each start; without it the default holds.
     timeouts: Option<StdRng>,
 }
@@ -81,6 +82,7 @@ impl Seat {
             life: Arc::new(Mutex::new(Life::Down)),
             taken: false,
             bootstrap_expect: None,
+            zone: None,
             timeouts,
         }
     }
@@ -103,6 +105,7 @@ impl Seat {
             listen: address(self.host),
             data_dir: Some(data_dir(self.host).into()),
             join: join.map(|other| address(*other)).collect(),
+            zone: self.zone.clone(),
             founding: Founding { partitions: Some(PARTITIONS), ..Founding::default() },
             storage: StorageConfig {
                 memory_limit: 16 * MIB,

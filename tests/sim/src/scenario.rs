@@ -18,12 +18,12 @@ use crate::nodes::{PARTITIONS, Seat, address};
 use crate::retries::Retries;
 use crate::scaling::{Batches, Scaling};
 use crate::transactions::{self, Transactions};
-use crate::{checks, partial};
+use crate::{checks, partial, sustained};
 
 /// For how long there is trouble.
 const TROUBLE: Duration = Duration::from_secs(30);
 /// How long it may take, when nothing is wrong any more, until all is as it should be.
-const RECOVERY: Duration = Duration::from_secs(120);
+pub const RECOVERY: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(100);
 const CALLERS: u64 = 6;
 /// Hosts that there may be nodes on: by default, and at most.
@@ -66,6 +66,9 @@ pub fn tell(seed: u64, options: &Options) -> Told {
 }
 
 fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
+    if !options.quiet {
+        sustained::check(seed)?;
+    }
     let mut seats: Vec<Seat> = (1..=options.hosts)
         .map(|host| Seat::new(host, options.mixed_timeouts.then_some(seed)))
         .collect();
@@ -187,17 +190,20 @@ pub fn wait(timeout: Duration, mut look: impl FnMut() -> Result<(), String>) -> 
     }
 }
 
+/// Whether a node serves, and sees every partition led and fully replicated.
+pub fn at_rest(seat: &Seat) -> Result<(), String> {
+    let node = seat.node().ok_or_else(|| format!("the node on host {} is not up", seat.host()))?;
+    let status = node.status().wait().map_err(|error| error.to_string())?;
+    let busy = status.leaderless + status.lagging + status.moves + status.under_replicated;
+    if busy + status.joint + status.learners + status.damaged > 0 || status.full {
+        return Err(format!("{status:?}"));
+    }
+    Ok(())
+}
+
 /// Whether all nodes serve, all partitions are led and fully replicated, and nothing is under way.
 pub fn whole(seats: &[Seat], client: &Client) -> Result<(), String> {
-    for seat in seats.iter().filter(|seat| seat.taken) {
-        let node =
-            seat.node().ok_or_else(|| format!("the node on host {} is not up", seat.host()))?;
-        let status = node.status().wait().map_err(|error| error.to_string())?;
-        let busy = status.leaderless + status.lagging + status.moves + status.under_replicated;
-        if busy + status.joint + status.learners + status.damaged > 0 || status.full {
-            return Err(format!("{status:?}"));
-        }
-    }
+    seats.iter().filter(|seat| seat.taken).try_for_each(at_rest)?;
     let scaling =
         client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
     let copies = usize::from(scaling.settings.replication_factor);

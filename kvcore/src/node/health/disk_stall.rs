@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::node::context::Core;
+use crate::types::{Bug, planted};
 
 const PERIOD: Duration = Duration::from_millis(500);
 /// The shortest wait that counts as a stall; else two election timeouts.
@@ -21,7 +22,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         tokio::time::sleep(PERIOD).await;
         let waited = core.storage.log_stalled_for();
         // Two samples, so that a pause of this process is not taken for a stall.
-        let stalled = waited >= limit && before >= PERIOD;
+        let stalled = waited >= limit && before >= PERIOD && !planted(Bug::IgnoredStall);
         before = waited;
         match (core.stalled.swap(stalled, Ordering::Relaxed), stalled) {
             (false, true) => tracing::warn!(

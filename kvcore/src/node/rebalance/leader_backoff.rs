@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::types::NodeId;
+use crate::types::{Bug, NodeId, planted};
 
 const FIRST: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(320);
@@ -50,6 +50,7 @@ impl LeaderBackoff {
     /// Whether the node may get its leaderships back.
     pub(super) fn allows(&self, node: NodeId) -> bool {
         self.delays.get(&node).is_none_or(|(seen, delay)| seen.elapsed() >= *delay)
+            || planted(Bug::NoLeaderBackoff)
     }
 }
 

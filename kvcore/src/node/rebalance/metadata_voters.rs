@@ -7,7 +7,7 @@ use itertools::Itertools;
 
 use crate::metadata::{Member, State};
 use crate::node::context::Core;
-use crate::types::{ReplicaId, Result};
+use crate::types::{Bug, ReplicaId, Result, planted};
 
 /// How many are to vote of so many that live and so many that are dead and vote still. All of up to three, five
 /// from five on. The dead are not counted, and keep no place from the living; but beside two a third keeps its vote:
@@ -41,7 +41,8 @@ pub(crate) fn choose(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<Re
 
 /// How many of the voters are in a member's zone. Members without a zone share none.
 fn in_zone(voters: &[&Member], member: &Member) -> usize {
-    voters.iter().filter(|voter| voter.zone.is_some() && voter.zone == member.zone).count()
+    let zoned = member.zone.is_some() && !planted(Bug::IgnoredZones);
+    voters.iter().filter(|voter| zoned && voter.zone == member.zone).count()
 }
 
 /// The voters that health checks wait for. They accept a set that is wrong only in its zones, because a leader of an

@@ -27,12 +27,14 @@ pub struct Faults {
     pub failing_syncs: u32,
     /// How many of a thousand reads fail.
     pub failing_reads: u32,
+    /// Whether syncs wait until this fault ends.
+    pub hung: bool,
 }
 
 impl Default for Faults {
     fn default() -> Faults {
         let sync = Duration::from_micros(100)..Duration::from_millis(2);
-        Faults { sync, failing_syncs: 0, failing_reads: 0 }
+        Faults { sync, failing_syncs: 0, failing_reads: 0, hung: false }
     }
 }
 

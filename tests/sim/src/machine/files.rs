@@ -345,12 +345,20 @@ unsafe extern "C" fn lseek64(descriptor: c_int, to: off64_t, from: c_int) -> off
 }
 
 fn sync(descriptor: c_int) -> Result<c_int, c_int> {
-    let until = with(|machine| {
-        let (host, _) = node_at(machine, descriptor)?;
-        let takes = machine.disks[host].faults.sync.clone();
-        Ok::<_, c_int>(machine.now + machine.draw(&takes))
-    })?;
-    threads::wait(Reason::Time, Some(until));
+    /// How often a hung sync checks whether the fault has ended, in nanoseconds.
+    const RECHECK: u64 = 100_000_000;
+    loop {
+        let (until, hung) = with(|machine| {
+            let (host, _) = node_at(machine, descriptor)?;
+            let faults = machine.disks[host].faults.clone();
+            let takes = if faults.hung { RECHECK } else { machine.draw(&faults.sync) };
+            Ok::<_, c_int>((machine.now + takes, faults.hung))
+        })?;
+        threads::wait(Reason::Time, Some(until));
+        if !hung {
+            break;
+        }
+    }
     with(|machine| {
         let (host, node) = node_at(machine, descriptor)?;
         let Machine { disks, random, .. } = machine;

@@ -1,0 +1,141 @@
+//! A hung disk, a flapping node and the loss of a zone, checked while they last: service must resume within [`LIMIT`].
+//!
+//! They get a cluster of their own, whose zones and replication factor are known to survive each of them.
+
+use std::thread;
+use std::time::Duration;
+
+use kvcore::api::{Bytes, CallOptions, Client, Rescale};
+use rand::rngs::SmallRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+use crate::clients::connect;
+use crate::machine::{self, Faults};
+use crate::nodes::{PARTITIONS, Seat, address, partition};
+use crate::scenario::{RECOVERY, wait};
+
+const LIMIT: Duration = Duration::from_secs(10);
+/// The timeout of a probe, which is shorter than an election, and the pause between two.
+const PROBE: Duration = Duration::from_millis(500);
+/// How long a flapping node is down, and then up.
+const FLAP: Duration = Duration::from_secs(3);
+
+struct Cluster {
+    seats: Vec<Seat>,
+    client: Client,
+    /// The seats that the current fault affects.
+    failed: Vec<usize>,
+}
+
+/// Runs the three faults in random order on three to six nodes in three zones, and leaves the hosts empty.
+pub fn check(seed: u64) -> Result<(), String> {
+    let mut random = SmallRng::seed_from_u64(seed.rotate_left(32));
+    let mut zones = vec![0, 1, 2];
+    zones.extend((0..random.random_range(0..=3)).map(|_| random.random_range(0..3)));
+    zones.shuffle(&mut random);
+    let mut cluster = Cluster::start(&zones)?;
+    let mut faults = [Cluster::hung_disk, Cluster::flapping, Cluster::zone_loss];
+    faults.shuffle(&mut random);
+    for fault in faults {
+        wait(RECOVERY, || cluster.settled())?;
+        // Long enough for groups to become quiescent in some runs.
+        thread::sleep(random.random_range(PROBE..2 * FLAP));
+        let seat = random.random_range(0..zones.len());
+        cluster.failed = vec![seat];
+        fault(&mut cluster, seat)
+            .map_err(|why| format!("zones {zones:?}, host {}: {why}", seat + 1))?;
+    }
+    cluster.client.close();
+    cluster.seats.iter_mut().for_each(Seat::wipe);
+    Ok(())
+}
+
+impl Cluster {
+    fn start(zones: &[u8]) -> Result<Cluster, String> {
+        let mut seats = Vec::new();
+        for (host, zone) in (1..).zip(zones) {
+            let mut seat = Seat::new(host, None);
+            seat.zone = Some(zone.to_string());
+            seat.start(&[1]);
+            wait(RECOVERY, || seat.node().map(drop).ok_or("a node does not start".into()))?;
+            seats.push(seat);
+        }
+        let endpoints: Vec<_> = seats.iter().map(|seat| address(seat.host())).collect();
+        Ok(Cluster { seats, client: connect(&endpoints.join(",")), failed: Vec::new() })
+    }
+
+    fn settled(&self) -> Result<(), String> {
+        self.seats.iter().try_for_each(crate::scenario::at_rest)
+    }
+
+    fn hung_disk(&mut self, seat: usize) -> Result<(), String> {
+        let host = self.seats[seat].host();
+        machine::set_faults(host, Faults { hung: true, ..Faults::default() });
+        self.probe_for(LIMIT + FLAP, machine::elapsed(), "a disk hung")?;
+        machine::heal_disk(host);
+        Ok(())
+    }
+
+    fn flapping(&mut self, seat: usize) -> Result<(), String> {
+        let begun = machine::elapsed();
+        for _ in 0..3 {
+            self.seats[seat].kill();
+            self.probe_for(FLAP, begun, "a node began to flap")?;
+            self.seats[seat].start(&[]);
+            self.probe_for(FLAP, begun, "a node began to flap")?;
+        }
+        Ok(())
+    }
+
+    fn zone_loss(&mut self, seat: usize) -> Result<(), String> {
+        let same = |other: &usize| self.seats[*other].zone == self.seats[seat].zone;
+        self.failed = (0..self.seats.len()).filter(same).collect();
+        self.failed.iter().for_each(|seat| self.seats[*seat].cut_power(true));
+        self.probe_for(LIMIT + FLAP, machine::elapsed(), "a zone was lost")?;
+        self.failed.iter().for_each(|seat| self.seats[*seat].start(&[]));
+        Ok(())
+    }
+
+    /// Probes for `span`. A probe may fail only if the next one can still end within the limit.
+    fn probe_for(&self, span: Duration, begun: Duration, fault: &str) -> Result<(), String> {
+        let end = machine::elapsed() + span;
+        while machine::elapsed() < end {
+            let started = machine::elapsed();
+            if let Err(why) = self.probe()
+                && started + 2 * PROBE > begun + LIMIT
+            {
+                return Err(format!("{:.1?} after {fault}: {why}", started - begun));
+            }
+            thread::sleep((started + PROBE).saturating_sub(machine::elapsed()));
+        }
+        Ok(())
+    }
+
+    /// Writes to every partition through the thin client and each unaffected node, and changes the metadata.
+    fn probe(&self) -> Result<(), String> {
+        let options = || CallOptions { timeout: Some(PROBE), ..CallOptions::default() };
+        let working = (0..self.seats.len()).filter(|seat| !self.failed.contains(seat));
+        let clients: Option<Vec<_>> =
+            working.map(|seat| self.seats[seat].node()?.client().ok()).collect();
+        let clients = clients.ok_or("another node has stopped")?;
+        let mut unchanged = Rescale::default();
+        unchanged.replication_factor = Some(3);
+        let (change, mut puts) = (clients[0].rescale(unchanged, options()), Vec::new());
+        for wanted in 0..PARTITIONS.into() {
+            let key = (0..)
+                .map(|n| Bytes::from(format!("{n}")))
+                .find(|key| partition(key) == wanted)
+                .unwrap();
+            for (nth, client) in [&self.client].into_iter().chain(&clients).enumerate() {
+                puts.push((wanted, nth, client.put(key.clone(), "v".into(), options())));
+            }
+        }
+        for (partition, nth, put) in puts {
+            put.wait().map_err(|error| {
+                format!("client {nth} cannot write to partition {partition}: {error}")
+            })?;
+        }
+        change.wait().map(drop).map_err(|error| format!("the metadata cannot change: {error}"))
+    }
+}
