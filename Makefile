@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-transactions bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
 
 help: ## list the targets
@@ -394,6 +394,9 @@ profile: $(BINARY) ## profile put and get: latency per stage, and flame graphs i
 
 bench-security: $(BINARY) ## measure the cost of TLS, access control and metrics (5 minutes)
 	$(BENCH) security
+
+bench-isolation: $(BINARY) ## measure a light user beside each kind of misbehaving caller (3 minutes)
+	$(BENCH) isolation
 
 bench-transactions: $(BINARY) ## compare two-key transactions with etcd's (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
