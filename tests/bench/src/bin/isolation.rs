@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bench::turns::start;
 use bench::{Latencies, Verdict};
 use clap::{Parser, ValueEnum};
-use cluster::{Authority, Seat, Stage, binary, distkv, footprint};
+use cluster::{Authority, Seat, Stage, binary, distkv, peak_memory};
 use futures::future::join_all;
 use kvcore::api::{Bytes, CallOptions, Change, Client, Settings, WatchOptions};
 use kvcore::rpc::message::coordination_client::CoordinationClient;
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
         let [usual, rate] = [alone.count() / ALONE.as_secs(), beside.count() / BESIDE.as_secs()];
         println!("{caller:?} made {:?} calls, of which {:?} failed", run.calls, run.failed);
         println!("light user: p99 {before:.1} -> {after:.1} ms, {usual} -> {rate} calls/s");
-        let peak = run.nodes.iter().map(|node| footprint::peak_memory(node.pid())).max().unwrap();
+        let peak = run.nodes.iter().map(|node| peak_memory(node.pid())).max().unwrap();
         verdict.at_most("failed calls", failed.into(), 0.0);
         verdict.at_most("peak memory of a node, MiB", (peak >> 20) as f64, BOUND_MIB);
         verdict.at_most("p99, times undisturbed", after / before, 5.0);
