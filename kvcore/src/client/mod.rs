@@ -52,8 +52,8 @@ pub use router::Router;
 pub use scan::{Pair, Query, Scan, behind, key_range};
 pub use transaction::Transaction;
 pub use waiter::{Sending, Waiter};
-#[doc(hidden)]
 pub(crate) use watch::WatchLimits;
+#[doc(hidden)]
 pub use watch::rewrite_cursor;
 pub use watch::{Event, Watch, WatchQuery};
 pub use way::Way;
