@@ -121,18 +121,19 @@ impl Cluster {
         let clients = clients.ok_or("another node has stopped")?;
         let mut unchanged = Rescale::default();
         unchanged.replication_factor = Some(3);
-        let (change, mut puts) = (clients[0].rescale(unchanged, options()), Vec::new());
+        let (change, mut writes) = (clients[0].rescale(unchanged, options()), Vec::new());
         for wanted in 0..PARTITIONS.into() {
             let key = (0..)
                 .map(|n| Bytes::from(format!("{n}")))
                 .find(|key| partition(key) == wanted)
                 .unwrap();
             for (nth, client) in [&self.client].into_iter().chain(&clients).enumerate() {
-                puts.push((wanted, nth, client.put(key.clone(), "v".into(), options())));
+                // A put would take its deadline from this host's clock, and not from the node's.
+                writes.push((wanted, nth, client.increment(key.clone(), 1, options())));
             }
         }
-        for (partition, nth, put) in puts {
-            put.wait().map_err(|error| {
+        for (partition, nth, write) in writes {
+            write.wait().map_err(|error| {
                 format!("client {nth} cannot write to partition {partition}: {error}")
             })?;
         }
