@@ -320,9 +320,18 @@ impl<E: Engine> Engine for BufferedEngine<E> {
         self.shared.engine.flush()
     }
 
+    fn unflushed_bytes(&self) -> u64 {
+        let tables = self.shared.tables.read();
+        let bytes =
+            tables.newest.weight() + tables.full.iter().map(|it| it.weight()).sum::<usize>();
+        drop(tables);
+        bytes as u64 + self.shared.engine.unflushed_bytes()
+    }
+
     fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
-        self.shared.hand_down_all(CATCHING_UP)?;
-        self.shared.engine.reclaim(wanted)
+        // Reclaiming may be what lets the engine accept the tables.
+        let written = self.shared.hand_down_all(Duration::ZERO);
+        self.shared.engine.reclaim(wanted).and(written)
     }
 
     fn wants_flush(&self) -> bool {

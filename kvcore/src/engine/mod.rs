@@ -232,6 +232,11 @@ pub trait Engine: Send + Sync + Debug + 'static {
         false
     }
 
+    /// About how much disk space a [`flush`](Engine::flush) needs now.
+    fn unflushed_bytes(&self) -> u64 {
+        0
+    }
+
     /// Frees the disk space of deleted keys, step by step while `wanted` holds. Blocks.
     ///
     /// # Errors

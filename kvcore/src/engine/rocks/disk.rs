@@ -181,6 +181,10 @@ impl Engine for DiskEngine {
         self.engine().map_or(Ok(()), |engine| engine.check_in_place())
     }
 
+    fn unflushed_bytes(&self) -> u64 {
+        self.engine().map_or(0, |engine| engine.unflushed_bytes())
+    }
+
     fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {
         self.engine()?.reclaim(wanted)
     }

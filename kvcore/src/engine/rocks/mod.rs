@@ -123,6 +123,20 @@ impl RocksEngine {
         Err(error)
     }
 
+    /// Flushes, given the number of tables in level 0 at which RocksDB stalls.
+    fn flush_below(&self, stall: u64) -> Result<()> {
+        self.check_in_place()?;
+        let data = handle(&self.database, Family::Data)?;
+        let meta = handle(&self.database, Family::Meta)?;
+        // RocksDB would wait where a table more would slow writers down. It looks a moment later than
+        // this does, and another flush or two may have ended until then.
+        backlog::wait(self, stall - 3)?;
+        let mut options = FlushOptions::default();
+        options.set_wait(true);
+        let flushed = self.database.flush_cfs_opt(&[data, meta], &options);
+        flushed.map_err(error::on_write)
+    }
+
     /// Views that somebody holds.
     fn viewers(&self) -> usize {
         Arc::strong_count(&self.database).saturating_sub(1)
@@ -285,16 +299,15 @@ impl Engine for RocksEngine {
     }
 
     fn flush(&self) -> Result<()> {
-        self.check_in_place()?;
-        let data = handle(&self.database, Family::Data)?;
-        let meta = handle(&self.database, Family::Meta)?;
-        // RocksDB would wait where a table more would slow writers down. It looks a moment later than
-        // this does, and another flush or two may have ended until then.
-        backlog::wait(self, backlog::STALL - 3)?;
-        let mut options = FlushOptions::default();
-        options.set_wait(true);
-        let flushed = self.database.flush_cfs_opt(&[data, meta], &options);
-        flushed.map_err(error::on_write)
+        self.flush_below(backlog::STALL)
+    }
+
+    fn unflushed_bytes(&self) -> u64 {
+        let size = |family| {
+            let name = rocksdb::properties::CUR_SIZE_ALL_MEM_TABLES;
+            self.database.property_int_value_cf(handle(&self.database, family).ok()?, name).ok()?
+        };
+        [Family::Data, Family::Meta].into_iter().filter_map(size).sum()
     }
 
     fn reclaim(&self, wanted: &dyn Fn() -> bool) -> Result<()> {

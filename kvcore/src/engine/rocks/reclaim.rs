@@ -11,11 +11,14 @@ use rocksdb::properties::BACKGROUND_ERRORS;
 
 use super::options::MIB;
 use super::{RocksEngine, backlog, error, handle, options};
-use crate::engine::{Engine, Family};
+use crate::engine::Family;
 use crate::types::{Error, Kind, Result};
 
 /// The free space without which reopening might fail, and so stop reads too.
 const REOPEN_BYTES: u64 = MIB as u64;
+
+/// The tables that level 0 may have once a full disk has let it grow. Otherwise no tombstone could be flushed any more.
+const RAISED_STALL: u64 = 200;
 
 /// The state of one open database.
 #[derive(Default)]
@@ -42,8 +45,12 @@ impl Reclaim {
             return Ok(());
         }
         let failed_before = failures(engine) > 0;
-        let flushed = engine.flush().inspect_err(|_| self.note_deletes());
-        match flushed.and_then(|()| compact(engine, wanted)) {
+        let stall = raise_stall(engine).and_then(|stall| engine.flush_below(stall).map(|()| stall));
+        let stall = stall.inspect_err(|_| {
+            self.attempted.store(false, Ordering::SeqCst);
+            self.deleted.fetch_or(deleted, Ordering::SeqCst);
+        })?;
+        match compact(engine, stall, wanted) {
             Ok(complete) => self.attempted.store(complete, Ordering::SeqCst),
             Err(error) => {
                 let free = rustix::fs::statvfs(engine.database.path())
@@ -57,13 +64,30 @@ impl Reclaim {
     }
 }
 
+/// Raises the limit of level 0 if it is near, until the database is reopened. Returns the limit to keep to.
+fn raise_stall(engine: &RocksEngine) -> Result<u64> {
+    if backlog::level_0(&engine.database)? < backlog::SLOWDOWN {
+        return Ok(backlog::STALL);
+    }
+    let tables = RAISED_STALL.to_string();
+    let raised = ["level0_slowdown_writes_trigger", "level0_stop_writes_trigger"]
+        .map(|name| (name, tables.as_str()));
+    for family in [Family::Data, Family::Meta] {
+        engine
+            .database
+            .set_options_cf(handle(&engine.database, family)?, &raised)
+            .map_err(error::on_write)?;
+    }
+    Ok(RAISED_STALL)
+}
+
 /// A manual compaction reports failure only through this count.
 fn failures(engine: &RocksEngine) -> u64 {
     engine.database.property_int_value(BACKGROUND_ERRORS).ok().flatten().unwrap_or(0)
 }
 
 /// Compacts from one file boundary to the next, which keeps the time and space of a step small. False if it stopped early.
-fn compact(engine: &RocksEngine, wanted: &dyn Fn() -> bool) -> Result<bool> {
+fn compact(engine: &RocksEngine, stall: u64, wanted: &dyn Fn() -> bool) -> Result<bool> {
     let (database, before) = (&engine.database, failures(engine));
     let files = || {
         let all = database.live_files().map_err(error::on_read)?.into_iter();
@@ -75,7 +99,7 @@ fn compact(engine: &RocksEngine, wanted: &dyn Fn() -> bool) -> Result<bool> {
             return Ok(false);
         }
         if files()?.any(|it| it.num_deletions > 0 && it.start_key <= *end && it.end_key > *start) {
-            backlog::wait(engine, backlog::STALL - 3)?;
+            backlog::wait(engine, stall - 3)?;
             database.compact_range_cf(
                 handle(database, Family::Data)?,
                 start.as_ref(),

@@ -94,6 +94,8 @@ struct Reserve {
     limit: u64,
     /// The size that the data needs, at most `limit`.
     wanted: u64,
+    /// What the engine has yet to flush. It counts as used, because no delete takes effect before that flush.
+    unflushed: u64,
     /// Whether allocation has no effect here. Then `wanted` bytes are kept free instead.
     unallocatable: Cell<bool>,
 }
@@ -137,6 +139,7 @@ impl Keeper {
         // A failed engine cannot tell its size, and does not grow.
         if let (Some(reserve), Ok(needed)) = (&mut self.reserve, storage.working_space()) {
             reserve.fit(needed);
+            reserve.unflushed = storage.engine().unflushed_bytes();
         }
     }
 
@@ -176,6 +179,7 @@ impl Reserve {
             path: dir.join(RESERVE),
             limit,
             wanted: limit.min(SMALLEST),
+            unflushed: 0,
             unallocatable: Cell::default(),
         })
     }
@@ -198,7 +202,7 @@ impl Reserve {
 
     fn look(&self) -> Result<Level> {
         let dir = self.path.parent().unwrap_or(Path::new("."));
-        let (free, _) = room(dir)?;
+        let free = room(dir)?.0.saturating_sub(self.unflushed);
         let held = held(&self.path)?;
         let low = self.limit / LOW;
         if held >= self.wanted {

@@ -5,7 +5,13 @@ use super::*;
 const MIB: u64 = 1 << 20;
 
 fn reserve(dir: &Path, wanted: u64) -> Reserve {
-    Reserve { path: dir.join(RESERVE), limit: wanted, wanted, unallocatable: Cell::default() }
+    Reserve {
+        path: dir.join(RESERVE),
+        limit: wanted,
+        wanted,
+        unflushed: 0,
+        unallocatable: Cell::default(),
+    }
 }
 
 #[test]

@@ -387,7 +387,9 @@ fn deleting_the_keys_that_filled_the_disk_makes_it_writable() {
     let (value, mut stored, mut refused) = (Bytes::from_iter(value), 0, 0);
     let put = |n: u64| client.put(format!("t/{n}").into(), value.clone(), brief()).wait();
     // A full node first gives up log space, which lets some more puts in.
+    let begun = Instant::now();
     while refused < 8 {
+        assert!(begun.elapsed() < Duration::from_secs(120), "the disk does not fill");
         match put(stored) {
             Ok(_) => (stored, refused) = (stored + 1, 0),
             Err(_) => {
@@ -399,6 +401,6 @@ fn deleting_the_keys_that_filled_the_disk_makes_it_writable() {
     assert_eq!(put(stored).unwrap_err().kind(), Kind::StorageFull);
     client.delete_prefix("t/".into(), false, CallOptions::default()).wait().unwrap();
     for n in 0..stored / 4 {
-        eventually(PATIENCE, "the space to be free", || put(n));
+        eventually(6 * HEALING, "the space to be free", || put(n));
     }
 }
