@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 use super::error::{Error, Kind, Result};
-use super::share::{Owner, Shares};
+use super::share::{Owner, Shares, is_within_share};
 
 /// How many bytes may be under way at once, and how many are. Cheap to clone; clones share the count.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl Budget {
         self.take_for(Owner::NONE, bytes)
     }
 
-    /// Takes bytes out of an owner's share. A reservation that is alone may take the whole budget.
+    /// Takes bytes out of an owner's share. Only its other reservations count as held, so one may take all that is free.
     ///
     /// # Errors
     /// As [`take`](Budget::take).
@@ -77,7 +77,8 @@ impl Room {
         if used.total().saturating_add(bytes) > limit {
             return refuse("too many bytes in flight", used.total());
         }
-        if bytes > 0 && used.total() > self.bytes() && used.would_exceed(self.owner, bytes, limit) {
+        let others = used.held(self.owner).saturating_sub(self.bytes());
+        if bytes > 0 && !is_within_share(others, used.total() + bytes, limit) {
             let message = "this caller has too many bytes in flight; make fewer calls at once, and read or close open streams";
             return refuse(message, used.held(self.owner));
         }
@@ -125,7 +126,7 @@ mod tests {
         budget.take_for(heavy, 1).unwrap().grow(79).unwrap();
         let held = [60, 10].map(|bytes| budget.take_for(heavy, bytes).unwrap());
         assert!(budget.take_for(heavy, 1).is_err() && held[1].grow(1).is_err());
-        budget.take_for(light, 3).unwrap();
+        budget.take_for(light, 10).unwrap();
         drop(held[0].split(5));
         budget.take_for(heavy, 5).unwrap();
     }

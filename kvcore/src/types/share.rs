@@ -23,6 +23,9 @@ impl Owner {
     /// The cluster's own work, and whatever comes from an older version. Only the limit itself applies to it.
     pub const NONE: Owner = Owner(0);
 
+    /// The puts of gRPC connections without a user, which are batched together.
+    pub const GATEWAY: Owner = Owner(1);
+
     /// A user, with all its connections and tokens.
     pub fn user(name: &str) -> Owner {
         Owner::hash(0, name.as_bytes())

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use super::cursor::{ByPartition, Cursor, Origin, inherited};
 use super::quota::Quota;
 use crate::client::scan::Pair;
 use crate::types::watch::{Filter, Journaled};
-use crate::types::{Error, Kind, Layout, PartitionId, Result, Revision, Room};
+use crate::types::{Error, Kind, Layout, Owner, PartitionId, Result, Revision, Room};
 
 /// A watch takes no further changes above this many buffered bytes.
 const BUFFER_BYTES: usize = 1024 * 1024;
@@ -66,8 +66,8 @@ pub(super) struct Page {
     bytes: usize,
     /// The bytes of all pages of the client.
     total: Arc<AtomicUsize>,
-    /// Charged to the first watch with a quota that takes the page.
-    room: OnceLock<Room>,
+    /// Each owner is charged once, for as long as one of its watches holds the page.
+    rooms: Mutex<BTreeMap<Owner, Weak<Room>>>,
 }
 
 impl Page {
@@ -76,14 +76,15 @@ impl Page {
             |it: &Journaled| OVERHEAD + it.key.len() + it.value.as_ref().map_or(0, Bytes::len);
         let bytes = changes.iter().map(size).sum();
         total.fetch_add(bytes, Ordering::Relaxed);
-        Page { changes, bytes, total: total.clone(), room: OnceLock::new() }
+        Page { changes, bytes, total: total.clone(), rooms: Mutex::default() }
     }
 
-    fn charge(&self, quota: Option<&Quota>) -> Result<()> {
-        if let (Some(quota), None) = (quota, self.room.get()) {
-            drop(self.room.set(quota.take(self.bytes)?));
-        }
-        Ok(())
+    fn charge(&self, quota: &Quota) -> Result<Arc<Room>> {
+        let mut rooms = self.rooms.lock();
+        let known = rooms.entry(quota.owner).or_default();
+        let room = known.upgrade().map_or_else(|| quota.take(self.bytes).map(Arc::new), Ok)?;
+        *known = Arc::downgrade(&room);
+        Ok(room)
     }
 }
 
@@ -99,6 +100,7 @@ struct Queued {
     page: Arc<Page>,
     next: usize,
     cursor: Option<Cursor>,
+    _room: Option<Arc<Room>>,
 }
 
 /// A watch's progress in one partition.
@@ -408,14 +410,20 @@ impl Buffer {
                 }
             }
             Some(_) if state.paused => return,
-            Some(next) => match page.charge(self.quota.as_deref()) {
+            Some(next) => match self.quota.as_ref().map(|quota| page.charge(quota)).transpose() {
                 // Taking a buffered event makes it fetch again.
                 Err(_) if !state.queue.is_empty() => state.paused = true,
                 Err(error) => state.error = Some(error),
-                Ok(()) => {
+                Ok(_room) => {
                     let (taken, queued) = (progress.position(), progress.queued + 1);
                     *progress = Slot { fetched: to, taken, queued, ..*progress };
-                    state.queue.push_back(Queued { slot, page: page.clone(), next, cursor: None });
+                    state.queue.push_back(Queued {
+                        slot,
+                        page: page.clone(),
+                        next,
+                        cursor: None,
+                        _room,
+                    });
                     state.bytes += page.bytes;
                     state.paused = scarce || state.bytes >= BUFFER_BYTES;
                 }
@@ -437,5 +445,25 @@ impl Buffer {
                 (VecDeque::new(), VecDeque::new(), Marker::NotWanted);
             state.error = Some(error);
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::WatchLimits;
+    use crate::types::Budget;
+
+    #[test]
+    fn an_owner_is_charged_for_a_shared_page_only_while_it_holds_it() {
+        let budget = Budget::new(1 << 20);
+        let change = Journaled { position: 1, revision: 1, key: "k".into(), value: None };
+        let (limits, page) =
+            (WatchLimits::new(budget.clone()), Page::new(vec![change], &Arc::default()));
+        let [reader, _unread @ ..] =
+            [1, 2, 2].map(|it| page.charge(&limits.quota(Owner(it))).unwrap());
+        assert_eq!(budget.used(), 2 * page.bytes);
+        drop(reader);
+        assert_eq!(budget.used(), page.bytes);
     }
 }

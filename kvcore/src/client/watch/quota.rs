@@ -21,7 +21,7 @@ pub(crate) struct WatchLimits {
 
 /// One owner's part of them.
 pub(crate) struct Quota {
-    owner: Owner,
+    pub(super) owner: Owner,
     memory: Budget,
     listings: Arc<Semaphore>,
     own_listings: Semaphore,

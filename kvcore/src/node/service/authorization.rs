@@ -8,19 +8,14 @@ use crate::metadata::{Rights, State};
 use crate::node::admin::access;
 use crate::node::context::Core;
 use crate::rpc::convert;
-use crate::rpc::message::commit_check::Check;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::request::Body;
-use crate::rpc::message::{Commit, CommitCheck, Coordinate, Execute, Reserve, backup, restore};
+use crate::rpc::message::{Commit, Coordinate, Execute, backup, restore};
 use crate::types::access::{Permission, Principal, ROOT_USER};
 use crate::types::transaction::Access;
 use crate::types::{Error, Kind, Result};
-
-/// Users may reserve keys that they can only read for the first milliseconds of each period.
-const READERS_MS: u32 = 400;
-const PERIOD_MS: u64 = 2000;
 
 /// Who may make a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -114,7 +109,7 @@ pub(super) fn classify(request: &Body) -> (Class, &'static str) {
     }
 }
 
-/// Checks a request, moves it into its user's own retry session, and limits what it reserves.
+/// Checks a request, and moves it into its user's own retry session.
 pub(super) fn authorize(core: &Core, principal: &Principal, request: &mut Body) -> Result<()> {
     if principal.may_be_node() {
         return Ok(());
@@ -130,30 +125,8 @@ pub(super) fn authorize(core: &Core, principal: &Principal, request: &mut Body) 
     check(&rights, request).map_err(|error| error.with("user", rights.name))?;
     if let Body::Execute(execute) = request {
         execute.session = rights.session(execute.session);
-        if let Some(Operation::Reserve(reserve)) = &mut execute.operation {
-            let writable: Vec<_> = rights.prefixes(Permission::Write).collect();
-            limit_reservation(reserve, &writable, core.seam.clock.wall_ms());
-        }
     }
     Ok(())
-}
-
-/// A reservation holds back writers. Keys that its user cannot write are reserved only during a short part of each
-/// period, which goes by the wall clock so that it is the same for all such users and on all nodes.
-fn limit_reservation(reserve: &mut Reserve, writable: &[&[u8]], now_ms: u64) {
-    let can_write = |check: &CommitCheck| {
-        writable.iter().any(|prefix| match &check.check {
-            Some(Check::Key(it)) => it.key.starts_with(prefix),
-            Some(Check::Range(it)) => contains(prefix, &it.start, it.end.as_deref()),
-            None => false,
-        })
-    };
-    if let Some(commit) = reserve.commit.as_mut().filter(|it| !it.checks.iter().all(can_write)) {
-        match READERS_MS.saturating_sub((now_ms % PERIOD_MS) as u32) {
-            0 => commit.checks.retain(can_write),
-            left => reserve.hold_ms = reserve.hold_ms.min(left),
-        }
-    }
 }
 
 fn check(rights: &Rights<'_>, request: &Body) -> Result<()> {
@@ -242,7 +215,7 @@ fn check(rights: &Rights<'_>, request: &Body) -> Result<()> {
 }
 
 /// Whether every key from `start` up to `end` has the prefix.
-fn contains(prefix: &[u8], start: &[u8], end: Option<&[u8]>) -> bool {
+pub(super) fn contains(prefix: &[u8], start: &[u8], end: Option<&[u8]>) -> bool {
     start >= prefix && behind(prefix).is_none_or(|limit| end.is_some_and(|end| end <= &*limit))
 }
 
@@ -264,22 +237,6 @@ pub(super) fn user_name(state: &State, principal: &Principal) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn keys_that_a_user_cannot_write_are_reserved_only_for_a_part_of_the_time() {
-        let limited = |keys: &[&'static str], now_ms| {
-            let checks = keys.iter().map(|&key| {
-                let check = crate::rpc::message::KeyCheck { key: key.into(), revision: 1 };
-                CommitCheck { check: Some(Check::Key(check)) }
-            });
-            let commit = Some(Commit { checks: checks.collect(), ..Commit::default() });
-            let mut reserve = Reserve { commit, hold_ms: 3000, ..Reserve::default() };
-            limit_reservation(&mut reserve, &[b"own/"], now_ms);
-            (reserve.commit.unwrap().checks.len(), reserve.hold_ms)
-        };
-        assert_eq!([2100, 2400].map(|at| limited(&["own/a"], at)), [(1, 3000); 2]);
-        assert_eq!([2100, 2400].map(|at| limited(&["own/a", "b"], at)), [(2, 300), (1, 3000)]);
-    }
 
     #[test]
     fn an_allowed_range_holds_only_keys_with_the_prefix() {

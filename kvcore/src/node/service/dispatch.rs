@@ -18,6 +18,7 @@ use super::audit::{self, AdminAction};
 use super::authorization::{Class, authorize, classify, node_only, user_name};
 use super::join::{admit, members};
 use super::raft_messages::{confirm, replicate};
+use super::read_reservations::ReadReservations;
 use super::{backup, kv};
 use crate::metadata::Change;
 use crate::node::admin;
@@ -38,6 +39,7 @@ use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Owner, PartitionId, R
 pub(crate) struct Handlers {
     core: RwLock<Option<Arc<Core>>>,
     in_flight: Budget,
+    reservations: ReadReservations,
     serves: watch::Sender<bool>,
     serves_some: watch::Sender<bool>,
     /// Set when the node stops serving: why it stopped by itself, or `None` if it was closed.
@@ -63,6 +65,7 @@ impl Handlers {
             scraping: Arc::default(),
             core: RwLock::default(),
             in_flight: Budget::new(inflight_bytes),
+            reservations: ReadReservations::default(),
             serves,
             serves_some: watch::Sender::new(false),
             stopped: OnceLock::new(),
@@ -264,6 +267,9 @@ impl Handler for Handlers {
             (origin.forwarded_for(&request), &mut request)
         {
             execute.owner = origin.owner.0;
+            if let Some(message::execute::Operation::Reserve(reserve)) = &mut execute.operation {
+                self.reservations.restrict(&core, origin, reserve);
+            }
         }
         let timed = class != Class::Node && !core.config.disable_request_metrics;
         let mut timer =

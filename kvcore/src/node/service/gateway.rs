@@ -20,8 +20,8 @@ use crate::rpc::message::{self, batch_result, execute, get_many_result, request}
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
 use crate::types::transaction::Part;
 use crate::types::{
-    Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Result, Room,
-    Seam, SessionId, limits,
+    Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Owner, Result,
+    Room, Seam, SessionId, limits,
 };
 
 /// The most that the values of one answer may take, in bytes.
@@ -57,7 +57,8 @@ impl Front {
     ) -> Front {
         let budget = Budget::new(limits.inflight_bytes);
         let (scans, watches) = (Budget::new(SCANS), WatchLimits::new(budget.clone()));
-        let client = Client::new(Way::Here(local(handler.clone(), &Origin::LOCAL)), limits, seam);
+        let origin = Origin { owner: Owner::GATEWAY, ..Origin::LOCAL };
+        let client = Client::new(Way::Here(local(handler.clone(), &origin)), limits, seam);
         Front { client, users: Mutex::default(), handler, budget, scans, watches, serves }
     }
 
@@ -268,7 +269,7 @@ impl rpc::Front for Front {
     }
 
     fn put(&self, request: message::PutRequest, call: Call) -> Reply<message::PutResponse> {
-        // Without access control, a batch of puts mixes connections, so it is charged to none of them.
+        // Without access control, a batch of puts mixes connections, so they count as one caller.
         let shared = request.attempt.is_none() && call.origin.principal.may_be_node();
         let client = if shared { self.client.clone() } else { self.writer(&call.origin) };
         async move {

@@ -22,6 +22,7 @@ mod join;
 pub(super) mod kv;
 mod raft_messages;
 mod read_batch;
+mod read_reservations;
 mod reads;
 pub(super) mod response_quota;
 pub(super) mod transactions;

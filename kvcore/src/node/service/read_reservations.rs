@@ -1,0 +1,113 @@
+//! Limits how long a user holds back the writers of keys that it cannot write itself.
+//!
+//! Occasional reservations are unrestricted. A user that keeps reserving such keys may do so only during a short part of
+//! each period. The period goes by the wall clock, so that it is the same for all such users and on all nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::authorization::contains;
+use crate::node::context::Core;
+use crate::rpc::Origin;
+use crate::rpc::message::commit_check::Check;
+use crate::rpc::message::{CommitCheck, Reserve};
+use crate::types::Owner;
+use crate::types::access::Permission;
+
+/// A token bucket of reserved time: its size, and how many times longer it takes to refill.
+const BURST: Duration = Duration::from_secs(4);
+const REFILL: u32 = 5;
+/// With an empty bucket, reservations hold only in the first milliseconds of each period.
+const WINDOW_MS: u32 = 400;
+const PERIOD_MS: u64 = 2000;
+
+/// For each user: until when it has been charged, and when its bucket is full again.
+#[derive(Default)]
+pub(super) struct ReadReservations(Mutex<BTreeMap<Owner, (Instant, Instant)>>);
+
+impl ReadReservations {
+    /// Shortens a user's reservation, or removes keys from it, if necessary.
+    pub(super) fn restrict(&self, core: &Core, origin: &Origin, reserve: &mut Reserve) {
+        if !origin.principal.may_be_node()
+            && let Ok(rights) = core.state().policy.rights(&origin.principal)
+        {
+            let writable: Vec<_> = rights.prefixes(Permission::Write).collect();
+            limit(reserve, &writable, |hold| {
+                (!self.charge(origin.owner, hold)).then(|| core.seam.clock.wall_ms())
+            });
+        }
+    }
+
+    /// Charges a reservation, where it overlaps no earlier one. False if the bucket was empty.
+    fn charge(&self, owner: Owner, hold: Duration) -> bool {
+        let (mut users, now) = (self.0.lock(), Instant::now());
+        users.retain(|_, (_, full)| *full > now);
+        let (charged, full) = users.entry(owner).or_insert((now, now));
+        let (allowed, until) = (*full - now <= BURST * REFILL, now + hold.min(BURST / 2));
+        let added = until.saturating_duration_since(now.max(*charged));
+        (*charged, *full) =
+            (until.max(*charged), (*full + added * REFILL).min(now + BURST * (REFILL + 1)));
+        allowed
+    }
+}
+
+/// `restricted` is given the hold of a reservation with keys that are not writable, and returns the wall clock time if
+/// it must keep to the window.
+fn limit(
+    reserve: &mut Reserve,
+    writable: &[&[u8]],
+    restricted: impl FnOnce(Duration) -> Option<u64>,
+) {
+    let can_write = |check: &CommitCheck| {
+        writable.iter().any(|prefix| match &check.check {
+            Some(Check::Key(it)) => it.key.starts_with(prefix),
+            Some(Check::Range(it)) => contains(prefix, &it.start, it.end.as_deref()),
+            None => false,
+        })
+    };
+    if let Some(commit) = reserve.commit.as_mut().filter(|it| !it.checks.iter().all(can_write))
+        && let Some(now_ms) = restricted(Duration::from_millis(reserve.hold_ms.into()))
+    {
+        match WINDOW_MS.saturating_sub((now_ms % PERIOD_MS) as u32) {
+            0 => commit.checks.retain(can_write),
+            left => reserve.hold_ms = reserve.hold_ms.min(left),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::message::Commit;
+
+    #[test]
+    fn keys_that_a_user_cannot_write_are_reserved_only_for_a_part_of_the_time() {
+        let limited = |keys: &[&'static str], now_ms| {
+            let checks = keys.iter().map(|&key| {
+                let check = crate::rpc::message::KeyCheck { key: key.into(), revision: 1 };
+                CommitCheck { check: Some(Check::Key(check)) }
+            });
+            let commit = Some(Commit { checks: checks.collect(), ..Commit::default() });
+            let mut reserve = Reserve { commit, hold_ms: 3000, ..Reserve::default() };
+            limit(&mut reserve, &[b"own/"], |_| Some(now_ms));
+            (reserve.commit.unwrap().checks.len(), reserve.hold_ms)
+        };
+        assert_eq!([2100, 2400].map(|at| limited(&["own/a"], at)), [(1, 3000); 2]);
+        assert_eq!([2100, 2400].map(|at| limited(&["own/a", "b"], at)), [(2, 300), (1, 3000)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_user_that_keeps_reserving_is_restricted() {
+        let (users, second) = (ReadReservations::default(), Duration::from_secs(1));
+        for elapsed in 0..60 {
+            assert_eq!(users.charge(Owner(1), second), elapsed <= 5, "{elapsed}");
+            assert!(elapsed % 5 > 0 || (0..8).all(|_| users.charge(Owner(2), second)));
+            tokio::time::advance(second).await;
+        }
+        tokio::time::advance(BURST).await;
+        assert!(users.charge(Owner(1), second));
+    }
+}
