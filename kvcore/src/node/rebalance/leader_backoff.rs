@@ -43,7 +43,8 @@ impl LeaderBackoff {
         }
         for node in before.difference(&self.healthy).chain(stalled) {
             let first = if stalled.contains(node) { FIRST } else { Duration::ZERO };
-            self.delays.entry(*node).or_insert((now, first));
+            let (_, delay) = self.delays.entry(*node).or_insert((now, first));
+            *delay = first.max(*delay);
         }
     }
 
