@@ -26,6 +26,8 @@ struct Cluster {
     client: Client,
     /// The seats that the current fault affects.
     failed: Vec<usize>,
+    /// Whether a hung disk gets more writes than its WAL queue holds. Until then a leader commits through its followers.
+    heavy: bool,
 }
 
 /// Runs the three faults in random order on three to six nodes in three zones, and leaves the hosts empty.
@@ -35,6 +37,7 @@ pub fn check(seed: u64) -> Result<(), String> {
     zones.extend((0..random.random_range(0..=3)).map(|_| random.random_range(0..3)));
     zones.shuffle(&mut random);
     let mut cluster = Cluster::start(&zones)?;
+    cluster.heavy = seed % 8 == 2;
     let mut faults = [Cluster::hung_disk, Cluster::flapping, Cluster::zone_loss];
     faults.shuffle(&mut random);
     for fault in faults {
@@ -51,6 +54,10 @@ pub fn check(seed: u64) -> Result<(), String> {
     Ok(())
 }
 
+fn key_in(wanted: usize, name: &str) -> Bytes {
+    (0..).map(|n| Bytes::from(format!("{name} {n}"))).find(|key| partition(key) == wanted).unwrap()
+}
+
 impl Cluster {
     fn start(zones: &[u8]) -> Result<Cluster, String> {
         let mut seats = Vec::new();
@@ -62,7 +69,12 @@ impl Cluster {
             seats.push(seat);
         }
         let endpoints: Vec<_> = seats.iter().map(|seat| address(seat.host())).collect();
-        Ok(Cluster { seats, client: connect(&endpoints.join(",")), failed: Vec::new() })
+        Ok(Cluster {
+            seats,
+            client: connect(&endpoints.join(",")),
+            failed: Vec::new(),
+            heavy: false,
+        })
     }
 
     fn settled(&self) -> Result<(), String> {
@@ -71,8 +83,24 @@ impl Cluster {
 
     fn hung_disk(&mut self, seat: usize) -> Result<(), String> {
         let host = self.seats[seat].host();
+        let node = self.seats[seat].node().ok_or("the node is down")?.id().to_string();
+        let status = self
+            .client
+            .scaling(CallOptions::default())
+            .wait()
+            .map_err(|error| error.to_string())?;
+        let held = status.partitions.iter().find(|it| self.heavy && it.nodes.contains(&node));
+        let begun = machine::elapsed();
         machine::set_faults(host, Faults { hung: true, ..Faults::default() });
-        self.probe_for(LIMIT + FLAP, machine::elapsed(), "a disk hung")?;
+        if let Some(held) = held {
+            let (key, value) =
+                (key_in(held.partition.into(), "large"), Bytes::from(vec![1; 1 << 20]));
+            for _ in (0..70).take_while(|_| machine::elapsed() < begun + LIMIT / 2) {
+                let options = CallOptions { timeout: Some(PROBE), ..CallOptions::default() };
+                drop(self.client.put(key.clone(), value.clone(), options).wait());
+            }
+        }
+        self.probe_for(LIMIT + FLAP, begun, "a disk hung")?;
         machine::heal_disk(host);
         Ok(())
     }
@@ -123,10 +151,7 @@ impl Cluster {
         unchanged.replication_factor = Some(3);
         let (change, mut writes) = (clients[0].rescale(unchanged, options()), Vec::new());
         for wanted in 0..PARTITIONS.into() {
-            let key = (0..)
-                .map(|n| Bytes::from(format!("{n}")))
-                .find(|key| partition(key) == wanted)
-                .unwrap();
+            let key = key_in(wanted, "probe");
             for (nth, client) in [&self.client].into_iter().chain(&clients).enumerate() {
                 // A put would take its deadline from this host's clock, and not from the node's.
                 writes.push((wanted, nth, client.increment(key.clone(), 1, options())));
