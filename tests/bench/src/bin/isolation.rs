@@ -51,7 +51,7 @@ enum Caller {
 
 struct Run {
     caller: Caller,
-    nodes: Vec<Seat>,
+    address: String,
     light: Client,
     heavy: Settings,
     /// The misbehaving caller's calls, and how many of them failed.
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
     let (named, mut verdict) = (CommandLine::parse().callers, Verdict::default());
     for &caller in if named.is_empty() { Caller::value_variants() } else { &named } {
         let stage = Stage::new();
-        let run = Run::start(&stage, caller);
+        let (run, nodes) = Run::start(&stage, caller);
         let measure = |time| Runtime::new().unwrap().block_on(run.light_user(time));
         let (alone, _) = measure(ALONE);
         let (beside, failed) = std::thread::scope(|scope| {
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
         let [usual, rate] = [alone.count() / ALONE.as_secs(), beside.count() / BESIDE.as_secs()];
         println!("{caller:?} made {:?} calls, of which {:?} failed", run.calls, run.failed);
         println!("light user: p99 {before:.1} -> {after:.1} ms, {usual} -> {rate} calls/s");
-        let peak = run.nodes.iter().map(|node| peak_memory(node.pid())).max().unwrap();
+        let peak = nodes.iter().map(|node| peak_memory(node.pid())).max().unwrap();
         verdict.at_most("failed calls", failed.into(), 0.0);
         verdict.at_most("peak memory of a node, MiB", (peak >> 20) as f64, BOUND_MIB);
         verdict.at_most("p99, times undisturbed", after / before, 5.0);
@@ -95,7 +95,7 @@ impl Caller {
 }
 
 impl Run {
-    fn start(stage: &Stage, caller: Caller) -> Run {
+    fn start(stage: &Stage, caller: Caller) -> (Run, Vec<Seat>) {
         let (tls, root) = (Authority::new(stage.path()).node_flag(), stage.path().join("root"));
         let (root, mut flags, mut settings) =
             (root.to_str().unwrap(), vec![MEMORY_LIMIT], Settings::default());
@@ -134,11 +134,12 @@ impl Run {
         let light = user("light", "readwrite").connect(&nodes[0].address).wait().unwrap();
         let heavy =
             user("heavy", if matches!(caller, Caller::ClosedClients) { "write" } else { "read" });
-        Run { caller, nodes, light, heavy, calls: 0.into(), failed: 0.into() }
+        let address = nodes[0].address.clone();
+        (Run { caller, address, light, heavy, calls: 0.into(), failed: 0.into() }, nodes)
     }
 
     fn channel(&self) -> Channel {
-        let endpoint = Channel::from_shared(format!("http://{}", self.nodes[0].address)).unwrap();
+        let endpoint = Channel::from_shared(format!("http://{}", self.address)).unwrap();
         endpoint
             .initial_connection_window_size(1 << 30)
             .initial_stream_window_size(1 << 20)
@@ -184,7 +185,7 @@ impl Run {
     }
 
     async fn misbehave(&self) {
-        let connect = || self.heavy.connect(&self.nodes[0].address);
+        let connect = || self.heavy.connect(&self.address);
         let (client, channel) = (connect().await.unwrap(), self.channel());
         let open = parking_lot::Mutex::new(Vec::new());
         let at_once = match self.caller {
