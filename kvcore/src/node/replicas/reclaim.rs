@@ -7,8 +7,8 @@ use crate::node::context::Core;
 use crate::node::storage::space::Level;
 use crate::raft::blocking;
 
-/// The pause between attempts. It doubles with each one that fails, because that may have storage reopened.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+/// The pause between attempts. It doubles with each one that has the engine reopened.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 
 /// Runs until it is dropped.
@@ -21,9 +21,12 @@ pub(crate) async fn run(core: Arc<Core>) {
             continue;
         }
         let (engine, running) = (core.storage.engine(), Arc::downgrade(&running));
-        if let Err(error) = blocking(move || engine.reclaim(&|| running.strong_count() > 0)).await {
+        let attempt = blocking(move || {
+            Ok((engine.reclaim(&|| running.strong_count() > 0), engine.failure()))
+        });
+        if let Ok((Err(error), failure)) = attempt.await {
             tracing::warn!(%error, "cannot free the space of deleted keys; delete more keys or free disk space");
-            pause = LONGEST_PAUSE.min(2 * pause);
+            pause = if failure.is_some() { LONGEST_PAUSE.min(2 * pause) } else { pause };
         }
     }
 }

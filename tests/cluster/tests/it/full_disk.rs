@@ -375,32 +375,27 @@ fn a_split_waits_for_disk_space_and_says_so() {
 }
 
 #[test]
-fn deleting_the_keys_that_filled_the_disk_makes_it_writable() {
+fn deleting_keys_frees_their_space_on_a_full_disk() {
     let stage = Stage::new();
     let Some(volume) = volume(&stage, "small") else { return };
-    let cluster =
-        Cluster::found(vec![stage.seat("full").on_volume(volume)], &flags("--partitions=4"));
+    let flags = ["--partitions=4", "--log-budget=64MiB", "--memory-limit=128MiB"];
+    let mut cluster = Cluster::found(vec![stage.seat("full").on_volume(volume)], &flags);
     let client = patient(&cluster.endpoints());
-    let brief = || CallOptions { timeout: Some(Duration::from_secs(2)), ..CallOptions::default() };
-    // Incompressible.
-    let value = (0..1_u32 << 16).flat_map(|n| Token::of(&n.to_le_bytes()).0.to_le_bytes());
-    let (value, mut stored, mut refused) = (Bytes::from_iter(value), 0, 0);
-    let put = |n: u64| client.put(format!("t/{n}").into(), value.clone(), brief()).wait();
-    // A full node first gives up log space, which lets some more puts in.
-    let begun = Instant::now();
-    while refused < 8 {
-        assert!(begun.elapsed() < Duration::from_secs(120), "the disk does not fill");
-        match put(stored) {
-            Ok(_) => (stored, refused) = (stored + 1, 0),
-            Err(_) => {
-                refused += 1;
-                std::thread::sleep(Duration::from_millis(500));
-            }
-        }
-    }
-    assert_eq!(put(stored).unwrap_err().kind(), Kind::StorageFull);
-    client.delete_prefix("t/".into(), false, CallOptions::default()).wait().unwrap();
-    for n in 0..stored / 4 {
+    // 512 KiB that do not compress.
+    let value = Bytes::from_iter(
+        (0..1_u32 << 16).flat_map(|n| Token::of(&n.to_le_bytes()).0.to_le_bytes()),
+    );
+    let put =
+        |n: u64| client.put(format!("t/{n}").into(), value.clone(), CallOptions::default()).wait();
+    (0..300).for_each(|n| _ = put(n).unwrap());
+    cluster.seats[0].ask_to_end("TERM");
+    cluster.seats[0].volume().fill();
+    cluster.seats[0].start();
+    assert_eq!(
+        client.delete_prefix("t/".into(), false, CallOptions::default()).wait().unwrap(),
+        300
+    );
+    for n in 0..150 {
         eventually(6 * HEALING, "the space to be free", || put(n));
     }
 }
