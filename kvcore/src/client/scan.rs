@@ -40,9 +40,9 @@ const GROWTH: usize = 4;
 const LEAST_PAGE: usize = 16 * 1024;
 /// Pages that are fetched at once.
 const AT_ONCE: usize = 64;
-/// Pairs and bytes that are handed over at once.
+/// The pairs, and the fraction of the read-ahead bytes, that are returned at once.
 const HANDED_PAIRS: usize = 1000;
-const HANDED_BYTES: usize = 1024 * 1024;
+const HANDED_PART: usize = 8;
 
 /// What is looked for.
 #[derive(Clone, Debug, Default)]
@@ -259,7 +259,7 @@ impl Scan {
         let heads = parts.iter_mut().enumerate();
         let mut heads: BinaryHeap<Head> =
             heads.filter_map(|(number, part)| Head::take(number, part, reverse)).collect();
-        while self.left > 0 && pairs.len() < HANDED_PAIRS && bytes < HANDED_BYTES {
+        while self.left > 0 && pairs.len() < HANDED_PAIRS && bytes < self.read_ahead / HANDED_PART {
             let Some(mut first) = heads.peek_mut().filter(|head| head.pair.left_out == 0) else {
                 break;
             };

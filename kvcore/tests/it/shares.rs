@@ -77,6 +77,7 @@ fn unread_watches_end_at_their_callers_share_and_others_are_served() {
         assert_eq!(refusal.code(), Code::ResourceExhausted);
         read(watch(&light).await).await.unwrap();
         unread.truncate(1);
+        while read(watch(&heavy).await).await.is_err() {}
         read(unread.remove(0)).await.unwrap();
     });
     cluster.close();
