@@ -398,7 +398,7 @@ fn a_scan_of_large_values_has_one_of_them_at_a_time() {
 }
 
 #[test]
-fn a_node_has_so_many_scans_open_and_no_more() {
+fn a_connection_gets_its_share_of_the_open_scans() {
     let cluster = Cluster::start(1, 1, false);
     fill(&cluster.client(0));
     runtime().block_on(async {
@@ -407,20 +407,21 @@ fn a_node_has_so_many_scans_open_and_no_more() {
             Reflecting::connect(&cluster.endpoints()).await,
         );
         let mut open = Vec::new();
-        for _ in 0..64 {
+        for _ in 0..56 {
             open.push(reader.scan(None).await.unwrap());
         }
         let few = json!({"limit": 3});
-        let refused = other.call("Scan", few.clone()).await.unwrap_err();
+        let refused = reader.call("Scan", few.clone()).await.unwrap_err();
         assert_eq!(refused.code(), Code::ResourceExhausted);
         let (reason, metadata) = info(&refused);
         assert_eq!((reason.as_str(), metadata["retryable"].as_str()), ("OVERLOADED", "true"));
         let metrics = cluster.node(0).metrics().await.unwrap();
         assert!(metrics.contains("\ndistkv_requests_rejected_total 1\n"), "{metrics}");
         other.one("Get", json!({"key": KEY})).await.unwrap();
+        other.call("Scan", few.clone()).await.unwrap();
         drop(open);
         let deadline = tokio::time::Instant::now() + crate::cluster::TIMEOUT;
-        while let Err(status) = other.call("Scan", few.clone()).await {
+        while let Err(status) = reader.call("Scan", few.clone()).await {
             assert_eq!(status.code(), Code::ResourceExhausted, "{status:?}");
             assert!(tokio::time::Instant::now() < deadline, "places of scans are not given back");
         }

@@ -5,9 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use kvcore::api::{CallOptions, Change, Kind, NodeConfig, Permission, WatchOptions};
 use kvcore::rpc::message::coordination_client::CoordinationClient;
-use kvcore::rpc::message::kv_client::KvClient;
 use kvcore::rpc::message::watch_request::Target;
-use kvcore::rpc::message::{ScanRequest, WatchRequest, WatchResponse};
+use kvcore::rpc::message::{WatchRequest, WatchResponse};
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
@@ -79,21 +78,6 @@ fn unread_watches_end_at_their_callers_share_and_others_are_served() {
         unread.truncate(1);
         while read(watch(&heavy).await).await.is_err() {}
         read(unread.remove(0)).await.unwrap();
-    });
-    cluster.close();
-}
-
-#[test]
-fn one_connection_cannot_open_every_scan() {
-    let cluster = filled();
-    block_on(async {
-        let (heavy, light) = (connect(&cluster).await, connect(&cluster).await);
-        let unread =
-            (0..100).map(async |_| KvClient::new(heavy.clone()).scan(ScanRequest::default()).await);
-        let _unread = join_all(unread).await;
-        let request = ScanRequest { limit: 1, ..Default::default() };
-        let mut pages = KvClient::new(light).scan(request).await.unwrap().into_inner();
-        assert_eq!(pages.message().await.unwrap().unwrap().pairs.len(), 1);
     });
     cluster.close();
 }

@@ -361,7 +361,7 @@ fn a_split_does_not_multiply_the_history_of_watches() {
         client.commit(Vec::new(), puts(&keys("k", 50), vec![0; 10_000]), long()).wait().unwrap();
     }
     eventually("the history is an eighth of the memory limit", || {
-        (4 << 20..5 << 20).contains(&metric(cluster.node(0), "distkv_watch_journal_bytes"))
+        (4 << 20..5 << 20).contains(&metric(cluster.node(0), "watch_journal_bytes"))
     });
     cluster.close();
 }
