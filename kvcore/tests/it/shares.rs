@@ -26,11 +26,11 @@ fn filled() -> Cluster {
     cluster
 }
 
-/// A connection that buffers little of each stream.
+/// A connection that buffers 1 MiB of each stream, so that an unread listing stalls with pages of full size.
 async fn connect(cluster: &Cluster) -> Channel {
     let endpoint = Channel::from_shared(format!("http://{}", cluster.node(0).address())).unwrap();
     endpoint
-        .initial_stream_window_size(1 << 16)
+        .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(1 << 30)
         .connect()
         .await
