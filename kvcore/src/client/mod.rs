@@ -8,7 +8,7 @@
 //! - `batcher` and `send_window` batch writes within and across partitions.
 //! - `get` reads one key. `read_batcher` and `read_window` batch reads per node. `waiter` serves both batchers.
 //! - `multi_key` splits a call by partition, and `scan` merges pages from all partitions.
-//! - `prefix` counts and deletes by prefix, and `increment` adds to counters.
+//! - `prefix` counts and deletes by prefix.
 //! - `transaction` collects reads and writes for one commit.
 //! - `expiry` writes with TTLs, leases and fences. `lease` and `lock` acquire what `renewal` keeps alive.
 //! - `backup` copies a cut of the cluster into a backup, and `restore` a backup into a new cluster.
@@ -22,7 +22,6 @@ mod backup;
 mod batcher;
 mod expiry;
 mod get;
-mod increment;
 mod layout;
 mod lease;
 mod lock;

@@ -33,7 +33,7 @@
 //!   three, each imports only those before it.
 //! - `handler` is the interface for requests over links, and `gateway` ([`Front`]) that for public
 //!   RPCs.
-//! - [`message`] and [`convert`] define the wire format.
+//! - [`message`] and [`convert`] define the wire format, and `operation` describes each request.
 //! - `fuzzing` exposes the parsers to fuzz tests.
 
 pub mod convert;
@@ -45,6 +45,7 @@ mod handler;
 mod http;
 mod link;
 pub mod message;
+pub(crate) mod operation;
 mod pool;
 mod security;
 

@@ -19,7 +19,7 @@ const LAYERS: &[(&str, Option<&str>, &[&str])] = &[
             "api",
         ],
     ),
-    (CORE, Some("rpc"), &["convert", "link security", "grpc", "pool", "fuzzing"]),
+    (CORE, Some("rpc"), &["convert", "operation", "link security", "grpc", "pool", "fuzzing"]),
     (CORE, Some("raft"), &["snapshot", "storage", "replication", "group", "fuzzing"]),
     (
         CORE,

@@ -28,7 +28,6 @@ pub(crate) async fn change(
     request: message::ChangeAccess,
     timeout: Duration,
 ) -> Result<message::AccessChanged> {
-    level::require(core.state().level, level::ACCESS_CONTROL, "managing users")?;
     if request.json.len() > MAX_CHANGE_BYTES {
         return Err(Error::new(Kind::TooLarge, "the name or prefix is too long; shorten it"));
     }

@@ -33,7 +33,7 @@ use crate::raft::blocking;
 use crate::rpc::convert;
 use crate::rpc::message::{self, manage};
 use crate::types::config::{Rescale, Retune};
-use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result, level};
+use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
 /// How long a member without a link may take to show that it is there.
 const DIAL: Duration = Duration::from_secs(1);
@@ -267,8 +267,6 @@ pub(super) async fn manage(
             },
         },
         Some(manage::Action::Rescale(change)) => {
-            require_scaling(core, "changing the replication factor or the settings for splits")
-                .await?;
             let Rescale { replication_factor, auto_split, split_size } = change.into();
             if let Some(factor) = replication_factor {
                 scaling::check_factor(&core.state(), factor, &present(core).await)?;
@@ -276,7 +274,6 @@ pub(super) async fn manage(
             Change::Rescale { replication_factor, auto_split, split_size }
         }
         Some(manage::Action::Split(split)) => {
-            require_scaling(core, "splitting a partition").await?;
             Change::RequestSplit { partition: convert::partition_id(split.partition) }
         }
         None => {
@@ -304,15 +301,6 @@ pub(super) async fn manage(
         _ => {}
     }
     Ok(message::Managed { tuning: json(&state.tuning)?, scaling: json(&state.scaling())? })
-}
-
-/// Checks the feature level before a change is logged that older versions cannot decode.
-async fn require_scaling(core: &Core, feature: &str) -> Result<()> {
-    if core.state().level < level::SCALING {
-        // The upgrade may have been finalized a moment ago.
-        drop(access::sync(core).await);
-    }
-    level::require(core.state().level, level::SCALING, feature)
 }
 
 /// The members that can be reached, if need be by trying once more: one that has come just now may have no link yet.

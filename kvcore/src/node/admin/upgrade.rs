@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::access;
 use super::ring_status::json;
 use crate::metadata::{Change, State};
 use crate::node::context::Core;
 use crate::raft::blocking;
 use crate::rpc::message;
-use crate::types::level::{FeatureLevel, SUPPORTED};
+use crate::rpc::operation::Feature;
+use crate::types::level::{self, FeatureLevel, SUPPORTED};
 use crate::types::{Error, Kind, Result};
 
 /// The feature level of a cluster, and the levels that its members support.
@@ -106,6 +108,19 @@ async fn raise(core: &Core, state: &State, timeout: Duration) -> Result<()> {
 pub(crate) async fn prepare(core: &Core, level: FeatureLevel) -> Result<()> {
     let storage = core.storage.clone();
     blocking(move || storage.raise_level(level)).await
+}
+
+/// Checks that the cluster has reached a feature's level, and returns the level in force.
+pub(crate) async fn require_level(
+    core: &Core,
+    Feature(needed, name): Feature,
+) -> Result<FeatureLevel> {
+    if core.state().level < needed {
+        // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
+        drop(access::sync(core).await);
+    }
+    let current = core.state().level;
+    level::require(current, needed, name).map(|()| current)
 }
 
 #[cfg(test)]

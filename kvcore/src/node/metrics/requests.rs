@@ -8,32 +8,10 @@ use prometheus::{
 };
 use tokio::time::Instant;
 
-use crate::rpc::message::coordinate::Step;
-use crate::rpc::message::execute::Operation;
-use crate::rpc::message::request::Body;
+use crate::rpc::operation::{Description, LABELS};
 use crate::types::Kind;
 use crate::types::log_limit::LogLimit;
 
-const OPERATIONS: [&str; 18] = [
-    "get",
-    "put",
-    "batch",
-    "delete",
-    "get_many",
-    "scan",
-    "commit",
-    "increment",
-    "count",
-    "reserve",
-    "watch",
-    "ttl",
-    "set_ttl",
-    "lease",
-    "lock",
-    "routes",
-    "status",
-    "admin",
-];
 const BUCKETS: [f64; 16] = [
     0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
@@ -91,7 +69,7 @@ impl Requests {
         );
         let seconds = HistogramVec::new(options.buckets(BUCKETS.into()), &["operation"])?;
         registry.register(Box::new(seconds.clone()))?;
-        let series = OPERATIONS.into_iter().map(|operation| {
+        let series = LABELS.iter().map(|&operation| {
             // A series that exists from the start lets `rate` see its first increase.
             for kind in [Kind::Unavailable, Kind::Timeout, Kind::Overloaded] {
                 errors.get_metric_with_label_values(&[operation, kind.name()])?;
@@ -114,29 +92,10 @@ impl Requests {
     /// Starts to time a request, if it is a client's.
     pub(crate) fn begin(
         self: &Arc<Self>,
-        operation: &str,
-        request: &Body,
+        request: &Description<'_>,
         timeout: Duration,
     ) -> Option<InFlight> {
-        let series = OPERATIONS.iter().position(|known| *known == operation)?;
-        let keys = match request {
-            Body::Execute(execute) => match &execute.operation {
-                Some(Operation::Batch(batch)) => batch.changes.len(),
-                Some(Operation::GetMany(many)) => many.keys.len(),
-                Some(Operation::ReadBatch(batch)) => batch.keys.len(),
-                Some(Operation::Commit(commit) | Operation::CommitExpiring(commit)) => {
-                    commit.checks.len() + commit.writes.len()
-                }
-                Some(Operation::Coordinate(coordinate)) => match &coordinate.step {
-                    Some(Step::ReadTtls(read)) => read.keys.len(),
-                    Some(Step::Acquire(_) | Step::SetTtl(_)) => 1,
-                    _ => 0,
-                },
-                Some(Operation::Scan(_) | Operation::Reserve(_)) => 0,
-                _ => 1,
-            },
-            _ => 0,
-        };
+        let (series, keys) = (request.name.label?, request.permission.keys());
         // Without a result, its deadline has passed or its caller has given up.
         Some(InFlight {
             requests: self.clone(),

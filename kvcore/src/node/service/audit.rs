@@ -4,12 +4,9 @@
 
 use std::net::IpAddr;
 
-use super::authorization::classify;
 use crate::node::admin::ring_status::parse;
-use crate::rpc::message::Execute;
-use crate::rpc::message::execute::Operation;
 use crate::rpc::message::manage::Action;
-use crate::rpc::message::request::Body;
+use crate::rpc::operation::Audit;
 use crate::types::access::AccessChange;
 use crate::types::{Error, NodeId};
 
@@ -25,11 +22,11 @@ pub(super) struct AdminAction {
 }
 
 impl AdminAction {
-    pub(super) fn begin(user: String, from: Option<IpAddr>, request: &Body) -> AdminAction {
+    pub(super) fn begin(user: String, from: Option<IpAddr>, request: Audit<'_>) -> AdminAction {
         AdminAction {
             user,
             from,
-            action: without_secrets(&describe(request)).chars().take(MAX_CHARS).collect(),
+            action: without_secrets(&text(request)).chars().take(MAX_CHARS).collect(),
             outcome: "unknown",
         }
     }
@@ -46,22 +43,22 @@ impl Drop for AdminAction {
     }
 }
 
-fn describe(request: &Body) -> String {
+fn text(request: Audit<'_>) -> String {
     match request {
-        Body::Manage(manage) => match &manage.action {
-            Some(Action::Leave(leave)) => format!("Leave {{ node: {} }}", NodeId(leave.node)),
-            Some(Action::Remove(remove)) => {
+        Audit::Text(text) => text.into(),
+        Audit::Manage(action) => match action {
+            Action::Leave(leave) => format!("Leave {{ node: {} }}", NodeId(leave.node)),
+            Action::Remove(remove) => {
                 format!("Remove {{ node: {}, force: {} }}", NodeId(remove.node), remove.force)
             }
-            Some(Action::Transfer(to)) => {
+            Action::Transfer(to) => {
                 format!("Transfer {{ partition: {}, node: {} }}", to.partition, NodeId(to.node))
             }
-            Some(Action::Tune(tune)) => format!("{tune:?}"),
-            Some(Action::Rescale(rescale)) => format!("{rescale:?}"),
-            Some(Action::Split(split)) => format!("{split:?}"),
-            None => "unknown".into(),
+            Action::Tune(tune) => format!("{tune:?}"),
+            Action::Rescale(rescale) => format!("{rescale:?}"),
+            Action::Split(split) => format!("{split:?}"),
         },
-        Body::ChangeAccess(change) => match parse(&change.json) {
+        Audit::Access(change) => match parse(&change.json) {
             Ok(AccessChange::AddToken { user, id, .. }) => {
                 format!("AddToken {{ user: {user:?}, id: {id:?} }}")
             }
@@ -75,35 +72,10 @@ fn describe(request: &Body) -> String {
             Ok(other) => format!("{other:?}"),
             Err(_) => "unknown".into(),
         },
-        Body::Join(join) => {
+        Audit::Join(join) => {
             format!("Join {{ node: {}, address: {:?} }}", NodeId(join.node), join.address)
         }
-        Body::Upgrade(_) => "FinalizeUpgrade".into(),
-        Body::Backup(_) => "Backup".into(),
-        Body::Execute(Execute { operation: Some(Operation::Restore(restore)), .. }) => {
-            format!("Restore {{ partition: {} }}", restore.partition)
-        }
-        _ => "unknown".into(),
-    }
-}
-
-/// A request's name in a denial. Administrative ones are told apart, without any of the caller's text.
-pub(super) fn operation(request: &Body) -> &'static str {
-    match request {
-        Body::Manage(manage) => match manage.action {
-            Some(Action::Leave(_)) => "leave",
-            Some(Action::Remove(_)) => "remove",
-            Some(Action::Transfer(_)) => "transfer",
-            Some(Action::Tune(_) | Action::Rescale(_)) => "tune",
-            Some(Action::Split(_)) => "split",
-            None => "admin",
-        },
-        Body::ChangeAccess(_) => "change_access",
-        Body::ListAccess(_) => "list_access",
-        Body::Upgrade(upgrade) if upgrade.finalize => "finalize_upgrade",
-        Body::Upgrade(_) => "upgrade_status",
-        Body::Plan(_) => "plan",
-        _ => classify(request).1,
+        Audit::Restore(partition) => format!("Restore {{ partition: {partition} }}"),
     }
 }
 
@@ -129,7 +101,7 @@ mod tests {
         let (token, id) = crate::types::access::new_token().unwrap();
         let json =
             serde_json::to_vec(&AccessChange::AddUser { user: token.clone() }).unwrap().into();
-        let logged = AdminAction::begin("root".into(), None, &ChangeAccess { json }.into());
+        let logged = AdminAction::begin("root".into(), None, Audit::Access(&ChangeAccess { json }));
         assert!(logged.action.contains(&id) && !logged.action.contains(&token[30..50]));
     }
 }

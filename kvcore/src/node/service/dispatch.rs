@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::audit::{self, AdminAction};
-use super::authorization::{Class, authorize, classify, node_only, user_name};
+use super::authorization::{authorize, node_only, user_name};
 use super::join::{admit, members};
 use super::raft_messages::{confirm, replicate};
 use super::read_reservations::ReadReservations;
@@ -29,6 +29,7 @@ use crate::node::metrics::{InFlight, Metrics};
 use crate::node::replicas::{quiescence, splitter};
 use crate::raft::blocking;
 use crate::rpc::message::{self, reply, request};
+use crate::rpc::operation::{Description, Needs, Priority, describe, weight};
 use crate::rpc::{Answer, Caller, Handler, Monitored, Origin, convert};
 use crate::types::access::Principal;
 use crate::types::level;
@@ -133,7 +134,7 @@ impl Handlers {
     ) -> Result<Arc<Core>> {
         let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
         authorize(&core, &origin.principal, request)
-            .map_err(|error| self.refuse(origin.ip, audit::operation(request), error))?;
+            .map_err(|error| self.refuse(origin.ip, describe(request).name.text, error))?;
         Ok(core)
     }
 
@@ -161,21 +162,16 @@ impl Handlers {
         request: request::Body,
         timeout: Duration,
     ) -> Result<Answer> {
-        Ok(match request {
-            request::Body::Append(_)
-            | request::Body::AskVote(_)
-            | request::Body::SnapshotChunk(_)
-            | request::Body::SnapshotInstall(_)
-            | request::Body::ReadIndex(_)
-            | request::Body::HandOver(_) => {
-                check_member(core.cluster, &core.state().removed, caller)?;
-                replicate(&core, request)?
-            }
-            request::Body::Execute(execute) => {
-                let room = self.in_flight.take_for(Owner(execute.owner), kv::weight(&execute))?;
+        let Description { permission, level, priority, .. } = describe(&request);
+        if matches!(permission, Needs::Member) {
+            check_member(core.cluster, &core.state().removed, caller)?;
+        }
+        Ok(match (request, level) {
+            (request::Body::Execute(execute), _) => {
+                let room = self.in_flight.take_for(Owner(execute.owner), weight(&execute))?;
                 // Timed in place, which saves an allocation on the hot path.
                 let (timer, poller) =
-                    (timer.take(), convert::is_poll(&execute).then(|| caller.clone()));
+                    (timer.take(), (priority == Priority::Poll).then(|| caller.clone()));
                 Box::pin(async move {
                     let timeout = match poller {
                         Some(caller) => core.poll_rate.queue(&caller, timeout).boxed().await,
@@ -188,62 +184,12 @@ impl Handlers {
                     executed.map(reply::Body::Executed)
                 })
             }
-            request::Body::Backup(asked) => {
-                Box::pin(async move { backup::serve(&core, asked, timeout).await.map(Into::into) })
-            }
-            request::Body::Route(_) => now(reply::Body::Routes(routes(&core)?)),
-            request::Body::Describe(asked) => {
-                Box::pin(
-                    async move { admin::describe(&core, asked).await.map(reply::Body::Described) },
-                )
-            }
-            request::Body::Plan(asked) => {
-                Box::pin(async move { admin::plan(&core, asked).await.map(reply::Body::Planned) })
-            }
-            request::Body::Manage(asked) => Box::pin(async move {
-                admin::manage(&core, asked, timeout).await.map(reply::Body::Managed)
-            }),
-            request::Body::Check(asked) => Box::pin(async move {
-                let problems = checks::check(&core, asked.without.map(NodeId), timeout).await?;
-                Ok(message::Checked { problems }.into())
-            }),
-            request::Body::Upgrade(asked) => Box::pin(async move {
-                upgrade::run(&core, asked.finalize, timeout).await.map(Into::into)
-            }),
-            request::Body::ChangeAccess(asked) => {
-                Box::pin(async move { access::change(&core, asked, timeout).await.map(Into::into) })
-            }
-            request::Body::ListAccess(_) => {
-                Box::pin(async move { access::list(&core).await.map(Into::into) })
-            }
-            request::Body::SyncAccess(_) => Box::pin(async move {
-                access::sync(&core).await.map(|()| message::AccessSynced {}.into())
-            }),
-            request::Body::PrepareLevel(asked) => {
-                check_member(core.cluster, &core.state().removed, caller)?;
+            (request, None) => serve(core, caller, request, timeout)?,
+            (request, Some(feature)) => {
+                let caller = caller.clone();
                 Box::pin(async move {
-                    upgrade::prepare(&core, level::known(asked.level)?).await?;
-                    Ok(message::LevelPrepared {}.into())
-                })
-            }
-            request::Body::Confirm(asked) => {
-                check_member(core.cluster, &core.state().removed, caller)?;
-                now(confirm(&core, &asked).into())
-            }
-            request::Body::Quiesce(question) => {
-                check_member(core.cluster, &core.state().removed, caller)?;
-                now(reply::Body::Quiesced(quiescence::answer(&core, &question)))
-            }
-            request::Body::Ping(ping) => now(reply::Body::Pong(pong(&core, caller, &ping))),
-            request::Body::Join(join) => {
-                Box::pin(async move { admit(&core, join, timeout).await.map(reply::Body::Joined) })
-            }
-            request::Body::Propose(propose) => {
-                check_member(core.cluster, &core.state().removed, caller)?;
-                Box::pin(async move {
-                    let change = Change::decode(&propose.command)?;
-                    let outcome = core.metadata.decide(&change).await?.encode()?;
-                    Ok(reply::Body::Proposed(message::Proposed { outcome }))
+                    upgrade::require_level(&core, feature).await?;
+                    serve(core, &caller, request, timeout)?.await
                 })
             }
         })
@@ -258,7 +204,7 @@ impl Handler for Handlers {
         timeout: Duration,
     ) -> Answer {
         let failed = |error| std::future::ready(Err(error)).boxed();
-        let (origin, (class, operation)) = (&caller.origin, classify(&request));
+        let origin = &caller.origin;
         let core = match self.authorize(origin, &mut request) {
             Ok(core) => core,
             Err(error) => return failed(error),
@@ -271,15 +217,18 @@ impl Handler for Handlers {
                 self.reservations.restrict(&core, origin, reserve);
             }
         }
-        let timed = class != Class::Node && !core.config.disable_request_metrics;
-        let mut timer =
-            timed.then(|| self.metrics.requests.begin(operation, &request, timeout)).flatten();
-        let action = (class == Class::AdminChange || matches!(request, request::Body::Join(_)))
-            .then(|| {
-                AdminAction::begin(user_name(&core.state(), &origin.principal), origin.ip, &request)
-            });
+        let description = describe(&request);
+        let (operation, timed) = (description.name.text, !core.config.disable_request_metrics);
+        let mut timer = timed.then(|| self.metrics.requests.begin(&description, timeout)).flatten();
+        let action = match description.permission {
+            Needs::AdminAudited(audit) | Needs::NodeAudited(audit) => {
+                let user = user_name(&core.state(), &origin.principal);
+                Some(AdminAction::begin(user, origin.ip, audit))
+            }
+            _ => None,
+        };
         // A poll may wait for longer than its user keeps the permission.
-        let recheck = (operation == "poll" && !origin.principal.may_be_node())
+        let recheck = (description.priority == Priority::Poll && !origin.principal.may_be_node())
             .then(|| (core.clone(), origin.principal.clone(), request.clone()));
         let mut answer = self
             .dispatch(core, &mut timer, caller, request, timeout)
@@ -369,6 +318,76 @@ impl Monitored for Handlers {
         };
         self.scraping.clone().lock_owned().then(render).boxed()
     }
+}
+
+/// Serves a request that is not routed to a partition.
+fn serve(
+    core: Arc<Core>,
+    caller: &Caller,
+    request: request::Body,
+    timeout: Duration,
+) -> Result<Answer> {
+    Ok(match request {
+        request::Body::Append(_)
+        | request::Body::AskVote(_)
+        | request::Body::SnapshotChunk(_)
+        | request::Body::SnapshotInstall(_)
+        | request::Body::ReadIndex(_)
+        | request::Body::HandOver(_) => replicate(&core, request)?,
+        request::Body::Execute(_) => return Err(Error::internal("the operation was not routed")),
+        request::Body::Backup(asked) => {
+            Box::pin(async move { backup::serve(&core, asked, timeout).await.map(Into::into) })
+        }
+        request::Body::Route(_) => now(reply::Body::Routes(routes(&core)?)),
+        request::Body::Describe(asked) => {
+            Box::pin(async move { admin::describe(&core, asked).await.map(reply::Body::Described) })
+        }
+        request::Body::Plan(asked) => {
+            Box::pin(async move { admin::plan(&core, asked).await.map(reply::Body::Planned) })
+        }
+        request::Body::Manage(asked) => {
+            Box::pin(
+                async move { admin::manage(&core, asked, timeout).await.map(reply::Body::Managed) },
+            )
+        }
+        request::Body::Check(asked) => Box::pin(async move {
+            let problems = checks::check(&core, asked.without.map(NodeId), timeout).await?;
+            Ok(message::Checked { problems }.into())
+        }),
+        request::Body::Upgrade(asked) => {
+            Box::pin(
+                async move { upgrade::run(&core, asked.finalize, timeout).await.map(Into::into) },
+            )
+        }
+        request::Body::ChangeAccess(asked) => {
+            Box::pin(async move { access::change(&core, asked, timeout).await.map(Into::into) })
+        }
+        request::Body::ListAccess(_) => {
+            Box::pin(async move { access::list(&core).await.map(Into::into) })
+        }
+        request::Body::SyncAccess(_) => {
+            Box::pin(
+                async move { access::sync(&core).await.map(|()| message::AccessSynced {}.into()) },
+            )
+        }
+        request::Body::PrepareLevel(asked) => Box::pin(async move {
+            upgrade::prepare(&core, level::known(asked.level)?).await?;
+            Ok(message::LevelPrepared {}.into())
+        }),
+        request::Body::Confirm(asked) => now(confirm(&core, &asked).into()),
+        request::Body::Quiesce(question) => {
+            now(reply::Body::Quiesced(quiescence::answer(&core, &question)))
+        }
+        request::Body::Ping(ping) => now(reply::Body::Pong(pong(&core, caller, &ping))),
+        request::Body::Join(join) => {
+            Box::pin(async move { admit(&core, join, timeout).await.map(reply::Body::Joined) })
+        }
+        request::Body::Propose(propose) => Box::pin(async move {
+            let change = Change::decode(&propose.command)?;
+            let outcome = core.metadata.decide(&change).await?.encode()?;
+            Ok(reply::Body::Proposed(message::Proposed { outcome }))
+        }),
+    })
 }
 
 fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {

@@ -9,18 +9,19 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::reads::read;
-use super::transactions::requests::{require_level, transact};
+use super::transactions::requests::transact;
 use super::{backup, coordination, fan_out, read_batch};
+use crate::node::admin::upgrade::require_level;
 use crate::node::context::Core;
 use crate::partition::Replica;
 use crate::placement::Assignment;
 use crate::rpc::convert;
-use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, execute, reply, request};
+use crate::rpc::operation::{Retry, Route, describe_execute, weight};
 use crate::types::transaction::{Access, Part};
 use crate::types::{
     Command, Consistency, Error, Freshness, Kind, Layout, Limits, Mutation, NodeId, PartitionId,
-    Result, Room, Token, level, limits,
+    Result, Room, Token,
 };
 
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
@@ -28,41 +29,6 @@ use crate::types::{
 const HOPS: u32 = 2;
 /// About what a record of the state takes besides key and value, in bytes.
 pub(super) const RECORD: usize = 256;
-
-/// About what a request takes while it is under way, in bytes.
-pub(crate) fn weight(execute: &message::Execute) -> usize {
-    64 + match &execute.operation {
-        Some(execute::Operation::Put(put)) => put.key.len() + put.value.len(),
-        Some(execute::Operation::Batch(batch)) => {
-            let bytes = |change: &message::Change| {
-                64 + change.key.len() + change.value.as_ref().map_or(0, |value| value.len())
-            };
-            batch.changes.iter().map(bytes).sum()
-        }
-        Some(execute::Operation::GetMany(many)) => many.keys.iter().map(|key| 64 + key.len()).sum(),
-        Some(execute::Operation::Scan(scan)) => scan.bytes.min(limits::PAGE_BYTES as u32) as usize,
-        Some(execute::Operation::ReadBatch(batch)) => read_batch::weight(batch),
-        Some(execute::Operation::Increment(increment)) => increment.key.len(),
-        Some(
-            execute::Operation::Commit(commit)
-            | execute::Operation::CommitExpiring(commit)
-            | execute::Operation::Reserve(message::Reserve { commit: Some(commit), .. }),
-        ) => convert::part_of(commit).map_or(0, |part| part.weight()),
-        Some(execute::Operation::Participate(step)) => step.mutation.len(),
-        Some(execute::Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),
-        Some(execute::Operation::Restore(restore)) => convert::sent_bytes(restore),
-        _ => 0,
-    }
-}
-
-/// What a request counts for in its partition's request rate.
-fn operations(execute: &message::Execute) -> u64 {
-    match &execute.operation {
-        Some(execute::Operation::Batch(batch)) => batch.changes.len() as u64,
-        Some(execute::Operation::GetMany(many)) => many.keys.len() as u64,
-        _ => 1,
-    }
-}
 
 /// The single keys that a part reads or writes.
 pub(super) fn keys(part: &Part) -> impl Iterator<Item = &[u8]> {
@@ -74,67 +40,32 @@ pub(super) fn keys(part: &Part) -> impl Iterator<Item = &[u8]> {
 
 /// About what a write adds to the state at most, in bytes: a record for each key, and one for the answer.
 fn growth(execute: &message::Execute) -> usize {
-    let records = match &execute.operation {
-        Some(execute::Operation::Batch(batch)) => batch.changes.len(),
-        _ => 1,
-    };
+    let records = describe_execute(execute).route.operations();
     weight(execute) + (1 + records) * RECORD
 }
 
-/// How fresh what is asked for must be; nothing for what is no read.
-fn freshness(execute: &message::Execute) -> Result<Option<Freshness>> {
-    let (number, nearest) = match &execute.operation {
-        Some(execute::Operation::Get(get)) => (get.consistency, get.nearest),
-        Some(execute::Operation::GetMany(many)) => (many.consistency, many.nearest),
-        Some(execute::Operation::Scan(scan)) => (scan.consistency, scan.nearest),
-        Some(execute::Operation::Coordinate(message::Coordinate {
-            step: Some(Step::ReadTtls(read)),
-        })) => (read.consistency, read.nearest),
-        _ => return Ok(None),
-    };
-    Ok(Some(Freshness { consistency: Consistency::from_number(number)?, nearest }))
-}
-
 /// The partition that an operation is about, whose keys and values keep to the limits.
-fn partition_of(
-    limits: &Limits,
-    layout: &Layout,
-    execute: &message::Execute,
-) -> Result<PartitionId> {
-    let of = |key: &[u8]| layout.leaf_of(key);
-    match &execute.operation {
-        Some(execute::Operation::Get(get)) => {
-            limits.check_key(&get.key)?;
-            Ok(of(&get.key))
+fn partition_of(limits: &Limits, layout: &Layout, route: Route<'_>) -> Result<PartitionId> {
+    match route {
+        Route::Key(key) => limits.check_key(key).map(|()| layout.leaf_of(key)),
+        Route::KeyValue(key, value) => {
+            limits.check_key(key)?;
+            limits.check_value(value)?;
+            Ok(layout.leaf_of(key))
         }
-        Some(execute::Operation::Delete(delete)) => {
-            limits.check_key(&delete.key)?;
-            Ok(of(&delete.key))
-        }
-        Some(execute::Operation::Put(put)) => {
-            limits.check_key(&put.key)?;
-            limits.check_value(&put.value)?;
-            Ok(of(&put.key))
-        }
-        Some(execute::Operation::Batch(batch)) => {
+        Route::Changes(batch) => {
             let changes: Vec<_> = batch.changes.iter().cloned().map(Into::into).collect();
             limits.check_changes(&changes)?;
             let keys = batch.changes.iter().map(|change| change.key.as_ref());
             named(layout, batch.partition, keys)
         }
-        Some(execute::Operation::GetMany(many)) => {
+        Route::Keys(many) => {
             limits.check_keys(&many.keys)?;
             named(layout, many.partition, many.keys.iter().map(AsRef::as_ref))
         }
-        Some(execute::Operation::Scan(scan)) => named(layout, scan.partition, std::iter::empty()),
-        Some(execute::Operation::Increment(increment)) => {
-            limits.check_key(&increment.key)?;
-            Ok(of(&increment.key))
-        }
-        Some(execute::Operation::Coordinate(coordinate)) => {
-            coordination::partition_of(limits, layout, coordinate)
-        }
-        Some(execute::Operation::Commit(commit) | execute::Operation::CommitExpiring(commit)) => {
+        Route::Partition(partition) => named(layout, partition, std::iter::empty()),
+        Route::Coordination(step) => coordination::partition_of(limits, layout, step),
+        Route::Home(commit) => {
             let part = convert::part_of(commit)?;
             limits.check_transaction(&part)?;
             if part.accesses().next().is_none() {
@@ -145,21 +76,15 @@ fn partition_of(
             }
             Ok(part.home(layout))
         }
-        Some(execute::Operation::Reserve(reserve)) => {
+        Route::Reserved(reserve) => {
             let part = convert::part_of(convert::required(reserve.commit.as_ref(), "commit")?)?;
             limits.check_transaction(&part)?;
             named(layout, reserve.partition, keys(&part))
         }
-        Some(execute::Operation::Participate(step)) => {
-            named(layout, step.partition, std::iter::empty())
+        Route::Here | Route::Replica(..) => {
+            Err(Error::internal("the request has no single partition"))
         }
-        Some(execute::Operation::Restore(step)) => {
-            named(layout, step.partition, std::iter::empty())
-        }
-        Some(execute::Operation::ReadBatch(_)) => {
-            Err(Error::internal("a batch of reads has no single partition"))
-        }
-        None => Err(Error::new(
+        Route::Unknown => Err(Error::new(
             Kind::Unsupported,
             "this version does not support the operation; upgrade the node",
         )),
@@ -205,7 +130,7 @@ pub(crate) async fn run(
         return Box::pin(read_batch::run(core, batch, room)).await;
     }
     let layout = core.state().layout()?.clone();
-    let partition = partition_of(&core.config.limits, &layout, &execute)?;
+    let partition = partition_of(&core.config.limits, &layout, describe_execute(&execute).route)?;
     if layout.has_split(partition) {
         return Box::pin(fan_out::run(core, &layout, partition, execute, room, timeout)).await;
     }
@@ -216,17 +141,32 @@ pub(crate) async fn run(
 pub(super) async fn at_leaf(
     core: &Core,
     partition: PartitionId,
-    execute: message::Execute,
+    mut execute: message::Execute,
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
     let begun = Instant::now();
-    let freshness = freshness(&execute)?;
+    let freshness = match describe_execute(&execute).retry {
+        Retry::Reread(number, nearest) => {
+            Some(Freshness { consistency: Consistency::from_number(number)?, nearest })
+        }
+        Retry::Safe | Retry::Ambiguous => None,
+    };
     let anywhere = freshness.is_some_and(Freshness::anywhere);
     let replica = core.host.replica(partition);
     if let Some(replica) = replica.as_ref().filter(|replica| serves(replica, anywhere)) {
         if !anywhere {
-            replica.requests.fetch_add(operations(&execute), Ordering::Relaxed);
+            let operations = describe_execute(&execute).route.operations();
+            replica.requests.fetch_add(operations as u64, Ordering::Relaxed);
+        }
+        if freshness.is_none() && !matches!(execute.operation, Some(execute::Operation::Restore(_)))
+        {
+            replica.check_restored()?;
+            fan_out::commit_if_spread(core, partition, &mut execute);
+        }
+        let level = describe_execute(&execute).level;
+        if let Some(feature) = level {
+            replica.raise_level(Box::pin(require_level(core, feature)).await?);
         }
         let done = match freshness {
             Some(freshness) => read(core, replica, &execute, freshness, &room).await,
@@ -332,16 +272,14 @@ fn choose(
 async fn write(
     core: &Core,
     replica: &Arc<Replica>,
-    mut execute: message::Execute,
+    execute: message::Execute,
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
     if let Some(execute::Operation::Restore(step)) = execute.operation {
         return Box::pin(backup::restore::serve(core, replica, step, room)).await;
     }
-    replica.check_restored()?;
-    fan_out::commit_if_spread(core, replica.partition(), &mut execute);
-    // A delete makes room.
+    // Deletes free space, so they are admitted when it is low.
     let removes = match &execute.operation {
         Some(
             execute::Operation::Commit(_)
@@ -353,10 +291,6 @@ async fn write(
         }
         Some(execute::Operation::Coordinate(_)) => {
             return Box::pin(coordination::serve(core, replica, execute, room, timeout)).await;
-        }
-        Some(execute::Operation::Increment(_)) => {
-            Box::pin(require_level(core, replica, level::TRANSACTIONS, "increment")).await?;
-            false
         }
         Some(execute::Operation::Delete(_)) => true,
         Some(execute::Operation::Batch(batch)) => {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::node::admin::access;
 use crate::node::context::Core;
 use crate::rpc::message::{self, request};
+use crate::rpc::operation::{Route, describe};
 use crate::rpc::{Answer, convert};
 use crate::types::{Error, GroupId, Kind, ReplicaId, Result};
 
@@ -13,14 +14,8 @@ const RESENT: Duration = Duration::from_secs(5);
 
 /// A message between replicas goes to the replica it names; its successor here never gets it.
 pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
-    let (group, to) = match &request {
-        request::Body::Append(append) => (append.group, append.to),
-        request::Body::AskVote(ask) => (ask.group, ask.to),
-        request::Body::SnapshotChunk(chunk) => (chunk.group, chunk.to),
-        request::Body::SnapshotInstall(install) => (install.group, install.to),
-        request::Body::HandOver(hand_over) => (hand_over.group, hand_over.to),
-        request::Body::ReadIndex(ask) => (ask.group, ask.to),
-        _ => return Err(Error::internal("the request is not a Raft message")),
+    let Route::Replica(group, to) = describe(&request).route else {
+        return Err(Error::internal("the request is not a Raft message"));
     };
     let absent = || {
         Error::new(Kind::Unavailable, "the replica is not on this node")

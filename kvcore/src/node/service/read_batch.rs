@@ -43,12 +43,6 @@ enum Lookup {
 
 type DiskRead = Box<dyn FnOnce() -> Result<Answer> + Send>;
 
-/// About what a batch takes before it is answered, in bytes.
-pub(super) fn weight(batch: &message::ReadBatch) -> usize {
-    let bounds = batch.scans.iter().flat_map(|scan| scan.end.iter().chain([&scan.start]));
-    batch.keys.iter().chain(bounds).map(|key| 64 + key.len()).sum()
-}
-
 pub(super) async fn run(
     core: &Core,
     batch: message::ReadBatch,

@@ -23,14 +23,6 @@ pub fn coordinate(step: Step) -> execute::Operation {
     execute::Operation::Coordinate(message::Coordinate { step: Some(step) })
 }
 
-/// Whether a request is a poll for changes.
-pub fn is_poll(execute: &message::Execute) -> bool {
-    matches!(
-        execute.operation,
-        Some(execute::Operation::Coordinate(message::Coordinate { step: Some(Step::Poll(_)) }))
-    )
-}
-
 /// The step for an action on a lease.
 pub fn lease_call(lease: LeaseId, action: Action) -> Step {
     Step::Lease(message::LeaseCall { lease: lease.0, action: Some(action) })

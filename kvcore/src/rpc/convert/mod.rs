@@ -11,7 +11,7 @@ mod pages;
 
 use bytes::Bytes;
 pub use commands::{checks, executed, part_of, reserve};
-pub use coordination::{coordinate, expiries, expiries_to_wire, is_poll, lease_call, millis};
+pub use coordination::{coordinate, expiries, expiries_to_wire, lease_call, millis};
 pub use pages::{detach, pack, unpack};
 
 use super::message::{self, reply, request};

@@ -30,81 +30,38 @@ fn answer<T>(result: Result<T>) -> Result<Response<T>, Status> {
     result.map(Response::new).map_err(|error| status(&error))
 }
 
-#[tonic::async_trait]
-impl Kv for Plain {
+/// Implements a service. Each listed unary call goes to the method of [`Front`] with the same name.
+macro_rules! service {
+    ($service:ident { $($name:ident($request:ident) -> $response:ident,)* } $($streams:tt)*) => {
+        #[tonic::async_trait]
+        impl $service for Plain {
+            $(async fn $name(
+                &self,
+                request: Request<message::$request>,
+            ) -> Result<Response<message::$response>, Status> {
+                let (request, call) = opened(request)?;
+                answer(self.0.$name(request, call).await)
+            })*
+
+            $($streams)*
+        }
+    };
+}
+
+service! {
+    Kv {
+        get(GetRequest) -> GetResponse,
+        put(PutRequest) -> PutResponse,
+        delete(DeleteRequest) -> DeleteResponse,
+        get_many(GetManyRequest) -> GetManyResponse,
+        batch(BatchRequest) -> BatchResponse,
+        commit(CommitRequest) -> CommitResponse,
+        increment(IncrementRequest) -> IncrementResponse,
+        count(CountRequest) -> CountResponse,
+        delete_prefix(DeletePrefixRequest) -> DeletePrefixResponse,
+    }
+
     type ScanStream = BoxStream<'static, Result<message::ScanResponse, Status>>;
-
-    async fn get(
-        &self,
-        request: Request<message::GetRequest>,
-    ) -> Result<Response<message::GetResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.get(request, call).await)
-    }
-
-    async fn put(
-        &self,
-        request: Request<message::PutRequest>,
-    ) -> Result<Response<message::PutResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.put(request, call).await)
-    }
-
-    async fn delete(
-        &self,
-        request: Request<message::DeleteRequest>,
-    ) -> Result<Response<message::DeleteResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.delete(request, call).await)
-    }
-
-    async fn get_many(
-        &self,
-        request: Request<message::GetManyRequest>,
-    ) -> Result<Response<message::GetManyResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.get_many(request, call).await)
-    }
-
-    async fn batch(
-        &self,
-        request: Request<message::BatchRequest>,
-    ) -> Result<Response<message::BatchResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.batch(request, call).await)
-    }
-
-    async fn commit(
-        &self,
-        request: Request<message::CommitRequest>,
-    ) -> Result<Response<message::CommitResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.commit(request, call).await)
-    }
-
-    async fn increment(
-        &self,
-        request: Request<message::IncrementRequest>,
-    ) -> Result<Response<message::IncrementResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.increment(request, call).await)
-    }
-
-    async fn count(
-        &self,
-        request: Request<message::CountRequest>,
-    ) -> Result<Response<message::CountResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.count(request, call).await)
-    }
-
-    async fn delete_prefix(
-        &self,
-        request: Request<message::DeletePrefixRequest>,
-    ) -> Result<Response<message::DeletePrefixResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.delete_prefix(request, call).await)
-    }
 
     async fn scan(
         &self,
@@ -116,8 +73,17 @@ impl Kv for Plain {
     }
 }
 
-#[tonic::async_trait]
-impl Coordination for Plain {
+service! {
+    Coordination {
+        write(WriteRequest) -> CommitResponse,
+        get_ttl(GetTtlRequest) -> KeyTtl,
+        set_ttl(SetTtlRequest) -> SetTtlResponse,
+        grant_lease(GrantLeaseRequest) -> LeaseResponse,
+        renew_lease(LeaseRequest) -> LeaseResponse,
+        revoke_lease(LeaseRequest) -> RevokeLeaseResponse,
+        lock(LockRequest) -> LockResponse,
+    }
+
     type WatchStream = BoxStream<'static, Result<message::WatchResponse, Status>>;
 
     async fn watch(
@@ -127,62 +93,6 @@ impl Coordination for Plain {
         let (request, call) = opened(request)?;
         let responses = self.0.watch(request, call).await;
         answer(responses.map(|all| all.map(|next| next.map_err(|error| status(&error))).boxed()))
-    }
-
-    async fn write(
-        &self,
-        request: Request<message::WriteRequest>,
-    ) -> Result<Response<message::CommitResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.write(request, call).await)
-    }
-
-    async fn get_ttl(
-        &self,
-        request: Request<message::GetTtlRequest>,
-    ) -> Result<Response<message::KeyTtl>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.get_ttl(request, call).await)
-    }
-
-    async fn set_ttl(
-        &self,
-        request: Request<message::SetTtlRequest>,
-    ) -> Result<Response<message::SetTtlResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.set_ttl(request, call).await)
-    }
-
-    async fn grant_lease(
-        &self,
-        request: Request<message::GrantLeaseRequest>,
-    ) -> Result<Response<message::LeaseResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.grant_lease(request, call).await)
-    }
-
-    async fn renew_lease(
-        &self,
-        request: Request<message::LeaseRequest>,
-    ) -> Result<Response<message::LeaseResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.renew_lease(request, call).await)
-    }
-
-    async fn revoke_lease(
-        &self,
-        request: Request<message::LeaseRequest>,
-    ) -> Result<Response<message::RevokeLeaseResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.revoke_lease(request, call).await)
-    }
-
-    async fn lock(
-        &self,
-        request: Request<message::LockRequest>,
-    ) -> Result<Response<message::LockResponse>, Status> {
-        let (request, call) = opened(request)?;
-        answer(self.0.lock(request, call).await)
     }
 }
 

@@ -10,10 +10,12 @@ use prost::Message;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::activity::{Active, Activity, Usage};
-use super::{LONGEST_WAIT, Link, usage};
+use super::send_queue::Lane;
+use super::{LONGEST_WAIT, Link};
 use crate::rpc::convert;
 use crate::rpc::handler::{Caller, Handler, answer};
-use crate::rpc::message::{Coordinate, Execute, Request, coordinate, execute, request};
+use crate::rpc::message::{Execute, Request, execute, request};
+use crate::rpc::operation::{Description, Priority, Retry, describe};
 use crate::types::{Budget, Consistency, Error, Kind, Owner, Result, Room};
 
 /// Requests of each class that one link may have handled at once.
@@ -71,6 +73,7 @@ pub(crate) struct Permit {
     answers: Budget,
     /// Whether it may have changed anything.
     changes: bool,
+    pub(super) lane: Lane,
 }
 
 impl Permit {
@@ -194,23 +197,15 @@ impl Serving {
     }
 
     fn permit(&self, body: &request::Body, bytes: usize) -> Result<Permit> {
-        let (requests, budget) = match body {
-            request::Body::Append(_)
-            | request::Body::AskVote(_)
-            | request::Body::SnapshotChunk(_)
-            | request::Body::SnapshotInstall(_)
-            | request::Body::ReadIndex(_)
-            | request::Body::Confirm(_)
-            | request::Body::Quiesce(_)
-            | request::Body::HandOver(_) => (&self.replicas, &self.budgets.replicas),
-            request::Body::Execute(Execute {
-                operation:
-                    Some(execute::Operation::Coordinate(Coordinate {
-                        step: Some(coordinate::Step::Poll(_) | coordinate::Step::Acquire(_)),
-                    })),
-                ..
-            }) => (&self.waiting, &self.budgets.waiting),
-            _ => (&self.others, &self.budgets.others),
+        let Description { priority, retry, .. } = describe(body);
+        let (requests, budget) = match priority {
+            Priority::Leadership | Priority::Replication | Priority::Snapshot => {
+                (&self.replicas, &self.budgets.replicas)
+            }
+            Priority::Waiting | Priority::Poll => (&self.waiting, &self.budgets.waiting),
+            Priority::Ping | Priority::Control | Priority::Client => {
+                (&self.others, &self.budgets.others)
+            }
         };
         // Only a link between nodes carries the requests of several owners.
         let (origin, is_node) = (&self.caller.origin, self.caller.node.is_some());
@@ -231,7 +226,7 @@ impl Serving {
         })?;
         let answers = self.budgets.answers.clone();
         let activity = self.link.activity().clone();
-        let _active = (usage(body) == Usage::Call).then(|| activity.begin(Usage::Call));
+        let _active = (priority != Priority::Poll).then(|| activity.begin(Usage::Call));
         Ok(Permit {
             _request: request,
             owner,
@@ -239,7 +234,8 @@ impl Serving {
             activity,
             room,
             answers,
-            changes: changes(body),
+            changes: retry == Retry::Ambiguous,
+            lane: Lane::of(priority),
         })
     }
 
@@ -258,21 +254,4 @@ fn rarely_waits(body: &request::Body) -> bool {
         }) => get.consistency != Consistency::Linearizable.number(),
         _ => false,
     }
-}
-
-/// Whether a request may change anything. Of those that do not, the ones with large answers are named.
-fn changes(body: &request::Body) -> bool {
-    let request::Body::Execute(Execute { operation: Some(operation), .. }) = body else {
-        return true;
-    };
-    !matches!(
-        operation,
-        execute::Operation::Get(_)
-            | execute::Operation::GetMany(_)
-            | execute::Operation::ReadBatch(_)
-            | execute::Operation::Scan(_)
-            | execute::Operation::Coordinate(Coordinate {
-                step: Some(coordinate::Step::Poll(_) | coordinate::Step::ReadTtls(_)),
-            })
-    )
 }

@@ -29,6 +29,7 @@ use self::send_queue::{Lane, Parcel, Queue, Refusal};
 use super::convert;
 use super::handler::Caller;
 use super::message::{Cancel, Frame, Packet, Reply, Request, frame, reply, request};
+use super::operation::{Priority, describe};
 use crate::types::{Error, Kind, NodeId, Result, limits};
 
 /// About the most that is put into one packet; a larger frame goes alone.
@@ -125,10 +126,11 @@ impl Link {
     ) -> Result<Pending> {
         let timeout = timeout.min(LONGEST_WAIT);
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
-        let lane = Lane::of_request(&body);
+        let priority = describe(&body).priority;
+        let lane = Lane::of(priority);
         // What replicas say to each other counts, whether or not anybody waits for the answer.
-        let tell = matches!(body, request::Body::Execute(_));
-        let usage = usage(&body);
+        let tell = lane == Lane::Clients;
+        let usage = if priority == Priority::Poll { Usage::Poll } else { Usage::Call };
         let request =
             Request { relay_to: relay_to.map_or(0, |node| node.0), timeout_ms, body: Some(body) };
         let bytes = request.encoded_len();
@@ -183,7 +185,7 @@ impl Link {
 
     /// Queues a reply, or says what to answer instead.
     fn push_reply(&self, call: u64, body: reply::Body, permit: &Permit) -> Result<()> {
-        let lane = Lane::of_reply(&body);
+        let lane = permit.lane.for_reply(&body);
         let reply = Reply { body: Some(body) };
         let bytes = reply.encoded_len();
         if bytes > limits::MESSAGE_BYTES {
@@ -403,13 +405,6 @@ where
         }
     }
     Ending::from(&link.why_ended())
-}
-
-fn usage(body: &request::Body) -> Usage {
-    match body {
-        request::Body::Execute(execute) if convert::is_poll(execute) => Usage::Poll,
-        _ => Usage::Call,
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use prost::Message;
 use tokio::sync::Notify;
 
 use super::inbound::Held;
-use crate::rpc::message::{Frame, Packet, reply, request};
+use crate::rpc::message::{Frame, Packet, reply};
+use crate::rpc::operation::Priority;
 
 /// The most urgent frames that may wait, in bytes: room for the failure of every call that may be open.
 const URGENT: usize = 8 * 1024 * 1024;
@@ -31,30 +32,18 @@ pub(crate) enum Lane {
 
 impl Lane {
     /// The lane of a request.
-    pub(crate) fn of_request(request: &request::Body) -> Lane {
-        match request {
-            request::Body::AskVote(_)
-            | request::Body::HandOver(_)
-            | request::Body::Ping(_)
-            | request::Body::Confirm(_)
-            | request::Body::Quiesce(_) => Lane::Urgent,
-            request::Body::Execute(_) => Lane::Clients,
-            _ => Lane::Nodes,
+    pub(crate) fn of(priority: Priority) -> Lane {
+        match priority {
+            Priority::Leadership | Priority::Ping => Lane::Urgent,
+            Priority::Replication | Priority::Snapshot | Priority::Control => Lane::Nodes,
+            Priority::Client | Priority::Waiting | Priority::Poll => Lane::Clients,
         }
     }
 
-    /// The lane of a reply.
-    pub(crate) fn of_reply(reply: &reply::Body) -> Lane {
-        match reply {
-            reply::Body::Voted(_)
-            | reply::Body::HandedOver(_)
-            | reply::Body::Pong(_)
-            | reply::Body::Confirmed(_)
-            | reply::Body::Quiesced(_) => Lane::Urgent,
-            reply::Body::Executed(_) => Lane::Clients,
-            reply::Body::BackupReply(reply) if !reply.block.is_empty() => Lane::Clients,
-            _ => Lane::Nodes,
-        }
+    /// A reply takes the lane of its request, except that a block of a backup must not delay appends.
+    pub(crate) fn for_reply(self, reply: &reply::Body) -> Lane {
+        let block = matches!(reply, reply::Body::BackupReply(it) if !it.block.is_empty());
+        if block { Lane::Clients } else { self }
     }
 }
 
@@ -240,7 +229,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::rpc::message::{Frame, Ping, Request, SnapshotChunk, frame};
+    use crate::rpc::message::{Frame, Ping, Request, SnapshotChunk, frame, request};
 
     fn frame(call: u64, body: impl Into<request::Body>) -> Frame {
         let request = Request { relay_to: 0, timeout_ms: 1, body: Some(body.into()) };

@@ -10,6 +10,7 @@ use super::Inner;
 use super::slots::Target;
 use crate::rpc::handler::{Caller, Handler, answer};
 use crate::rpc::message::{reply, request};
+use crate::rpc::operation::{Priority, describe};
 use crate::types::{NodeId, Result};
 
 /// One process to call: a node by its id, whoever answers at an address, or this process itself.
@@ -59,14 +60,14 @@ impl Peer {
                 Either::Left(answer(handler.as_ref(), caller, request, timeout))
             }
             Way::Remote { pool, target } => {
-                // A ping asks about the link itself.
-                let relay = self.relay().filter(|_| !matches!(request, request::Body::Ping(_)));
+                let priority = describe(&request).priority;
+                let relay = self.relay().filter(|_| priority != Priority::Ping);
                 let started = match relay {
                     None => pool
-                        .link(&target.carrying(&request))
+                        .link(&target.carrying(priority))
                         .and_then(|link| link.start(request, timeout)),
                     Some((via, to)) => pool
-                        .link(&Target::Node(via).carrying(&request))
+                        .link(&Target::Node(via).carrying(priority))
                         .and_then(|link| link.start_to(Some(to), request, timeout)),
                 };
                 match started {

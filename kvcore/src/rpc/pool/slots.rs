@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::rpc::handler::Caller;
 use crate::rpc::link::{Ending, Link};
-use crate::rpc::message::request;
+use crate::rpc::operation::Priority;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
 /// The pause after a first failed dial; it doubles with each further one.
@@ -31,12 +31,9 @@ pub(crate) enum Target {
 
 impl Target {
     /// Where to send that request: pieces of a snapshot would delay what is behind them.
-    pub(crate) fn carrying(&self, request: &request::Body) -> Target {
-        match (self, request) {
-            (
-                Target::Node(node),
-                request::Body::SnapshotChunk(_) | request::Body::SnapshotInstall(_),
-            ) => Target::Bulk(*node),
+    pub(crate) fn carrying(&self, priority: Priority) -> Target {
+        match (self, priority) {
+            (Target::Node(node), Priority::Snapshot) => Target::Bulk(*node),
             _ => self.clone(),
         }
     }

@@ -3,12 +3,11 @@
 use crate::backup::Record;
 use crate::node::context::Core;
 use crate::node::service::kv::{self, RECORD};
-use crate::node::service::transactions::requests::require_level;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, executed, restore::Step};
 use crate::types::coordination::{Coordination, RestoreStep};
-use crate::types::{Command, Error, Kind, Mutation, Outcome, Result, Room, level};
+use crate::types::{Command, Error, Kind, Mutation, Outcome, Result, Room};
 
 /// Serves a step, as the leader.
 pub(in crate::node::service) async fn serve(
@@ -17,7 +16,6 @@ pub(in crate::node::service) async fn serve(
     request: message::Restore,
     room: Room,
 ) -> Result<message::Executed> {
-    require_level(core, replica, level::RESTORE, "restoring into a running cluster").await?;
     core.space.admit(false)?;
     let mut admitted = None;
     let step = match convert::required(request.step, "step")? {

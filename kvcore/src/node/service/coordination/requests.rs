@@ -10,17 +10,16 @@ use bytes::Bytes;
 use super::leases;
 use crate::node::context::Core;
 use crate::node::service::kv::{self, RECORD};
-use crate::node::service::transactions::requests::require_level;
 use crate::partition::{Expires, Polled, Replica, Subscribed};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::{self, execute, executed};
+use crate::rpc::operation::weight;
 use crate::types::expiry::{LeaseId, Ttl, check_renewed_ttl, check_ttl};
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{
-    Command, Consistency, Error, Kind, Layout, Limits, Owner, PartitionId, Result, Room, level,
-    limits,
+    Command, Consistency, Error, Kind, Layout, Limits, Owner, PartitionId, Result, Room, limits,
 };
 
 /// The history that a cluster keeps for watches, and the bounds of a partition's share, in bytes.
@@ -34,26 +33,26 @@ const MEMORY_SHARE: u64 = 8;
 pub(in crate::node::service) fn partition_of(
     limits: &Limits,
     layout: &Layout,
-    coordinate: &message::Coordinate,
+    step: &Step,
 ) -> Result<PartitionId> {
     let of = |key: &[u8]| limits.check_key(key).map(|()| layout.leaf_of(key));
     let named = |partition| kv::named(layout, partition, std::iter::empty());
     let check = |filter: &message::WatchFilter| limits.check_filter(&filter.clone().into());
-    match &coordinate.step {
-        Some(Step::Acquire(acquire)) => {
+    match step {
+        Step::Acquire(acquire) => {
             check_renewed_ttl(Duration::from_millis(acquire.ttl_ms))?;
             limits.check_value(&acquire.value)?;
             of(&acquire.key)
         }
-        Some(Step::SetTtl(set)) => {
+        Step::SetTtl(set) => {
             set.ttl_ms.map(Duration::from_millis).map_or(Ok(()), check_ttl)?;
             of(&set.key)
         }
-        Some(Step::ReadTtls(read)) => {
+        Step::ReadTtls(read) => {
             limits.check_keys(&read.keys)?;
             kv::named(layout, read.partition, read.keys.iter().map(AsRef::as_ref))
         }
-        Some(Step::Lease(call)) => {
+        Step::Lease(call) => {
             match convert::required(call.action, "action")? {
                 Action::Release(partition) => return named(partition),
                 Action::Attach(partition) => drop(named(partition)?),
@@ -62,21 +61,15 @@ pub(in crate::node::service) fn partition_of(
             }
             Ok(LeaseId(call.lease).home(layout))
         }
-        Some(Step::Subscribe(subscribe)) => {
+        Step::Subscribe(subscribe) => {
             check(convert::required(subscribe.filter.as_ref(), "filter")?)?;
             named(subscribe.partition)
         }
-        Some(Step::Poll(poll)) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
+        Step::Poll(poll) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
             poll.filters.iter().try_for_each(check)?;
             named(poll.partition)
         }
-        Some(Step::Poll(_)) => {
-            Err(Error::new(Kind::InvalidArgument, "a poll has 1 to 256 filters"))
-        }
-        None => Err(Error::new(
-            Kind::Unsupported,
-            "this version does not support the operation; upgrade the node",
-        )),
+        Step::Poll(_) => Err(Error::new(Kind::InvalidArgument, "a poll has 1 to 256 filters")),
     }
 }
 
@@ -93,13 +86,6 @@ pub(in crate::node::service) async fn serve(
     else {
         return Err(Error::internal("the operation is not one of coordination"));
     };
-    let feature = match step {
-        Step::Acquire(_) => "a lock or election",
-        Step::SetTtl(_) | Step::ReadTtls(_) => "a ttl",
-        Step::Lease(_) => "a lease",
-        Step::Subscribe(_) | Step::Poll(_) => "a watch",
-    };
-    require_level(core, replica, level::COORDINATION, feature).await?;
     let result = match step {
         Step::Subscribe(request) => subscribe(core, replica, request, Owner(execute.owner)).await,
         Step::Poll(request) => poll(core, replica, request, timeout).await,
@@ -112,7 +98,7 @@ pub(in crate::node::service) async fn serve(
             // Like a delete, a renewal is admitted when space is low: otherwise every lock would be lost.
             let renews = matches!(step, Step::SetTtl(_));
             core.space.admit(renews)?;
-            let growth = kv::weight(&execute) + 4 * RECORD;
+            let growth = weight(&execute) + 4 * RECORD;
             let held = Box::new((room, if renews { None } else { core.storage.admit(growth)? }));
             let outcome =
                 replica.write_or_acquire(Command::try_from(execute)?, held, timeout).await?;
@@ -130,10 +116,6 @@ pub(in crate::node::service) async fn read_ttls(
     keys: Vec<Bytes>,
     wanted: Consistency,
 ) -> Result<executed::Result> {
-    // A stale read must not wait for the metadata group.
-    if wanted != Consistency::Stale {
-        require_level(core, replica, level::COORDINATION, "a ttl").await?;
-    }
     let (moment, _) = replica.moment(&keys, wanted).await?;
     let read = move || keys.iter().map(|key| moment.expiry(key)).collect::<Result<Vec<_>>>();
     let found = core.host.reads.lookups.read(read).await?;

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use super::{coordinator, participant};
-use crate::node::admin::access;
 use crate::node::context::Core;
 use crate::node::service::kv::RECORD;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
 use crate::types::transaction::Part;
-use crate::types::{Change, Command, Owner, Result, Room, level};
+use crate::types::{Change, Command, Owner, Result, Room};
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::node::service) async fn transact(
@@ -35,34 +34,12 @@ pub(in crate::node::service) async fn transact(
         }
         _ => {
             let mut command = Command::try_from(execute)?;
-            match command.mutation.expiries() {
-                None => require_level(core, replica, level::TRANSACTIONS, "a transaction").await?,
-                Some(_) => {
-                    require_level(core, replica, level::COORDINATION, "a ttl or lease").await?
-                }
-            }
             command.mutation = command.mutation.detached();
             let outcome = coordinator::commit(core, replica, command, room, timeout).await?;
             return convert::executed(outcome, core.state().epoch());
         }
     };
     Ok(core.executed(result))
-}
-
-/// Checks that the cluster has reached a feature level.
-pub(in crate::node::service) async fn require_level(
-    core: &Core,
-    replica: &Replica,
-    needed: level::FeatureLevel,
-    feature: &str,
-) -> Result<()> {
-    if core.state().level < needed {
-        // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
-        drop(access::sync(core).await);
-    }
-    let current = core.state().level;
-    replica.raise_level(current);
-    level::require(current, needed, feature)
 }
 
 /// Admits a partition's part of a transaction, which may add to the state.

@@ -1,0 +1,11 @@
+//! One description of each request, from which links, authorization, routing, metrics and the audit log take their rules.
+//!
+//! - `description` defines the properties of a request.
+//! - `table` gives them for every request. Its matches have no default arm and a [`Description`] has no default, so a
+//!   new request does not compile until all of its properties are stated.
+
+mod description;
+mod table;
+
+pub(crate) use description::{Audit, Description, Feature, Needs, Priority, Retry, Route};
+pub(crate) use table::{LABELS, describe, describe_execute, weight};

@@ -1,0 +1,258 @@
+//! The description of every request.
+//!
+//! The functions are always inlined, so that each caller computes only the properties that it reads.
+#![deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+
+use std::slice::from_ref;
+
+use super::description::Priority::{
+    Client, Control, Leadership, Ping, Poll, Replication, Snapshot, Waiting,
+};
+use super::description::Retry::{Ambiguous, Reread, Safe};
+use super::description::{Audit, Description, Feature, Name, Needs, Route};
+use crate::rpc::convert;
+use crate::rpc::message::coordinate::Step;
+use crate::rpc::message::execute::Operation;
+use crate::rpc::message::request::Body;
+use crate::rpc::message::{self, Execute, backup, lease_call, manage, restore};
+use crate::types::level::{ACCESS_CONTROL, COORDINATION, RESTORE, SCALING, TRANSACTIONS};
+use crate::types::{Consistency, limits};
+
+macro_rules! labels {
+    ($($variant:ident = $text:literal,)*) => {
+        /// The values of the `operation` label in the request metrics.
+        pub(crate) const LABELS: &[&str] = &[$($text),*];
+
+        #[derive(Clone, Copy)]
+        enum Label { $($variant),* }
+
+        /// The name of a request that has its own metrics.
+        fn counted(label: Label) -> Name {
+            Name { text: match label { $(Label::$variant => $text),* }, label: Some(label as usize) }
+        }
+    };
+}
+
+labels! {
+    Get = "get", Put = "put", Batch = "batch", Delete = "delete", GetMany = "get_many",
+    Scan = "scan", Commit = "commit", Increment = "increment", Count = "count", Reserve = "reserve",
+    Watch = "watch", Ttl = "ttl", SetTtl = "set_ttl", Lease = "lease", Lock = "lock",
+    Routes = "routes", Status = "status", Admin = "admin",
+}
+
+fn admin(text: &'static str) -> Name {
+    Name { text, ..counted(Label::Admin) }
+}
+
+fn uncounted(text: &'static str) -> Name {
+    Name { text, label: None }
+}
+
+/// Describes a request.
+#[inline(always)]
+#[rustfmt::skip]
+pub(crate) fn describe(request: &Body) -> Description<'_> {
+    use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User};
+    use Route::{Here, Replica};
+    let (name, permission, level, route, priority) = match request {
+        Body::Execute(execute) => return describe_execute(execute),
+
+        Body::Append(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Replication),
+        Body::ReadIndex(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Replication),
+        Body::AskVote(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
+        Body::HandOver(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
+        Body::Confirm(_) | Body::Quiesce(_) => (uncounted("raft"), Member, None, Here, Leadership),
+        Body::SnapshotChunk(it) => (uncounted("snapshot"), Member, None, Replica(it.group, it.to), Snapshot),
+        Body::SnapshotInstall(it) => (uncounted("snapshot"), Member, None, Replica(it.group, it.to), Snapshot),
+        Body::Propose(_) | Body::PrepareLevel(_) => (uncounted("metadata"), Member, None, Here, Control),
+        Body::SyncAccess(_) => (uncounted("metadata"), Node, None, Here, Control),
+        Body::Join(it) => (uncounted("join"), NodeAudited(Audit::Join(it)), None, Here, Control),
+        Body::Ping(_) => (uncounted("ping"), Node, None, Here, Ping),
+
+        Body::Route(_) => (counted(Label::Routes), User, None, Here, Control),
+        Body::Describe(_) | Body::Check(_) => (counted(Label::Status), User, None, Here, Control),
+
+        Body::Plan(_) => (admin("plan"), Admin, None, Here, Control),
+        Body::ListAccess(_) => (admin("list_access"), Admin, None, Here, Control),
+        Body::ChangeAccess(it) => {
+            let level = Some(Feature(ACCESS_CONTROL, "managing users"));
+            (admin("change_access"), AdminAudited(Audit::Access(it)), level, Here, Control)
+        }
+        Body::Upgrade(it) if it.finalize => {
+            (admin("finalize_upgrade"), AdminAudited(Audit::Text("FinalizeUpgrade")), None, Here, Control)
+        }
+        Body::Upgrade(_) => (admin("upgrade_status"), Admin, None, Here, Control),
+        Body::Manage(it) => {
+            let (name, level) = match it.action {
+                Some(manage::Action::Leave(_)) => ("leave", None),
+                Some(manage::Action::Remove(_)) => ("remove", None),
+                Some(manage::Action::Transfer(_)) => ("transfer", None),
+                Some(manage::Action::Tune(_)) => ("tune", None),
+                Some(manage::Action::Rescale(_)) => {
+                    ("tune", Some(Feature(SCALING, "changing the replication factor or the settings for splits")))
+                }
+                Some(manage::Action::Split(_)) => ("split", Some(Feature(SCALING, "splitting a partition"))),
+                None => ("admin", None),
+            };
+            let audit = it.action.as_ref().map_or(Audit::Text("unknown"), Audit::Manage);
+            (admin(name), AdminAudited(audit), level, Here, Control)
+        }
+        Body::Backup(it) => {
+            use backup::Step::{Begin, Confirm, Keep, Pin, Read, Resolve};
+            let (permission, level) = match it.step {
+                Some(Begin(_)) => (AdminAudited(Audit::Text("Backup")), None),
+                Some(Read(_) | Keep(_)) | None => (Admin, None),
+                Some(Pin(_) | Confirm(_) | Resolve(_)) => (Node, None),
+            };
+            (uncounted("backup"), permission, level, Here, Control)
+        }
+    };
+    Description { name, permission, level, route, priority, retry: Ambiguous }
+}
+
+/// Describes an operation on the data of partitions.
+#[inline(always)]
+pub(crate) fn describe_execute(execute: &Execute) -> Description<'_> {
+    let description = match &execute.operation {
+        Some(operation) => describe_operation(operation),
+        None => unknown(),
+    };
+    match execute.hops {
+        0 => description,
+        // The node that the user contacted has authorized and counted it.
+        _ => Description { name: uncounted("forward"), permission: Needs::Node, ..description },
+    }
+}
+
+#[inline(always)]
+#[rustfmt::skip]
+fn describe_operation(operation: &Operation) -> Description<'_> {
+    use Needs::{Admin, AdminAudited, Commit, Node, Read, ReadWrite, Reserve, Write, WriteAll};
+    use Route::{Changes, Here, Home, Key, KeyValue, Keys, Partition, Reserved};
+    let (name, permission, level, route, retry) = match operation {
+        Operation::Coordinate(message::Coordinate { step: Some(step) }) => return describe_step(step),
+        Operation::Coordinate(message::Coordinate { step: None }) => return unknown(),
+
+        Operation::Get(it) => {
+            (counted(Label::Get), Read(from_ref(&it.key), &[]), None, Key(&it.key), Reread(it.consistency, it.nearest))
+        }
+        Operation::GetMany(it) => {
+            (counted(Label::GetMany), Read(&it.keys, &[]), None, Keys(it), Reread(it.consistency, it.nearest))
+        }
+        Operation::Scan(it) => {
+            let name = counted(if it.count_only { Label::Count } else { Label::Scan });
+            (name, Read(&[], from_ref(it)), None, Partition(it.partition), Reread(it.consistency, it.nearest))
+        }
+        Operation::ReadBatch(it) => {
+            let name = counted(if it.keys.is_empty() { Label::Scan } else { Label::GetMany });
+            (name, Read(&it.keys, &it.scans), None, Here, Safe)
+        }
+
+        Operation::Put(it) => (counted(Label::Put), Write(&it.key), None, KeyValue(&it.key, &it.value), Ambiguous),
+        Operation::Delete(it) => (counted(Label::Delete), Write(&it.key), None, Key(&it.key), Ambiguous),
+        Operation::Batch(it) => (counted(Label::Batch), WriteAll(&it.changes), None, Changes(it), Ambiguous),
+        Operation::Increment(it) => {
+            let level = Some(Feature(TRANSACTIONS, "increment"));
+            // The result reveals the value.
+            (counted(Label::Increment), ReadWrite(&it.key), level, Key(&it.key), Ambiguous)
+        }
+
+        Operation::Commit(it) | Operation::CommitExpiring(it) => {
+            let level = match it.expiries.iter().any(|write| write.expiry.is_some()) {
+                true => Feature(COORDINATION, "a ttl or lease"),
+                false => Feature(TRANSACTIONS, "a transaction"),
+            };
+            (counted(Label::Commit), Commit(it), Some(level), Home(it), Ambiguous)
+        }
+        Operation::Reserve(it) => (counted(Label::Reserve), Reserve(it), None, Reserved(it), Ambiguous),
+        // The coordinator has checked the level.
+        Operation::Participate(it) => (uncounted("transaction"), Node, None, Partition(it.partition), Ambiguous),
+
+        Operation::Restore(it) => {
+            use restore::Step::{Begin, Check, Finish, Records};
+            let (permission, level) = match it.step {
+                // One audit record for each partition, and not for each block.
+                Some(Begin(_)) => (AdminAudited(Audit::Restore(it.partition)), RESTORE),
+                Some(Check(_) | Records(_) | Finish(_)) | None => (Admin, RESTORE),
+            };
+            let level = Some(Feature(level, "restoring into a running cluster"));
+            (uncounted("restore"), permission, level, Partition(it.partition), Ambiguous)
+        }
+    };
+    Description { name, permission, level, route, priority: Client, retry }
+}
+
+#[inline(always)]
+#[rustfmt::skip]
+fn describe_step(step: &Step) -> Description<'_> {
+    use Needs::{Lock, Node, Read, Watch, Write, WriteAll};
+    use lease_call::Action::{Attach, Describe, GrantMs, Release, Renew, Revoke};
+    let coordination = |feature| Some(Feature(COORDINATION, feature));
+    let (name, permission, level, priority, retry) = match step {
+        Step::Acquire(it) => {
+            (counted(Label::Lock), Lock(&it.key), coordination("a lock or election"), Waiting, Ambiguous)
+        }
+        Step::SetTtl(it) => (counted(Label::SetTtl), Write(&it.key), coordination("a ttl"), Client, Ambiguous),
+        Step::ReadTtls(it) => {
+            // A stale read must not wait for the metadata group.
+            let level = coordination("a ttl").filter(|_| it.consistency != Consistency::Stale.number());
+            (counted(Label::Ttl), Read(&it.keys, &[]), level, Client, Reread(it.consistency, it.nearest))
+        }
+        Step::Lease(it) => match it.action {
+            // A lease is for writers. Its random id keeps other users from it.
+            Some(GrantMs(_) | Renew(_) | Revoke(_)) | None => {
+                (counted(Label::Lease), WriteAll(&[]), coordination("a lease"), Client, Ambiguous)
+            }
+            Some(Attach(_) | Release(_) | Describe(_)) => {
+                (uncounted("lease"), Node, coordination("a lease"), Client, Ambiguous)
+            }
+        },
+        Step::Subscribe(it) => {
+            (counted(Label::Watch), Watch(it.filter.as_slice()), coordination("a watch"), Client, Ambiguous)
+        }
+        Step::Poll(it) => (uncounted("poll"), Watch(&it.filters), coordination("a watch"), Poll, Safe),
+    };
+    Description { name, permission, level, route: Route::Coordination(step), priority, retry }
+}
+
+fn unknown() -> Description<'static> {
+    Description {
+        name: uncounted("unknown"),
+        permission: Needs::Unknown,
+        level: None,
+        route: Route::Unknown,
+        priority: Client,
+        retry: Ambiguous,
+    }
+}
+
+/// About how many bytes an operation takes while it is in flight.
+pub(crate) fn weight(execute: &Execute) -> usize {
+    let of_commit = |commit| convert::part_of(commit).map_or(0, |part| part.weight());
+    64 + match &execute.operation {
+        Some(Operation::Get(_) | Operation::Delete(_)) | None => 0,
+        Some(Operation::Put(put)) => put.key.len() + put.value.len(),
+        Some(Operation::Batch(batch)) => {
+            let bytes = |change: &message::Change| {
+                64 + change.key.len() + change.value.as_ref().map_or(0, |value| value.len())
+            };
+            batch.changes.iter().map(bytes).sum()
+        }
+        Some(Operation::GetMany(many)) => many.keys.iter().map(|key| 64 + key.len()).sum(),
+        Some(Operation::Scan(scan)) => scan.bytes.min(limits::PAGE_BYTES as u32) as usize,
+        Some(Operation::ReadBatch(batch)) => {
+            let bounds = batch.scans.iter().flat_map(|scan| scan.end.iter().chain([&scan.start]));
+            batch.keys.iter().chain(bounds).map(|key| 64 + key.len()).sum()
+        }
+        Some(Operation::Increment(increment)) => increment.key.len(),
+        Some(Operation::Commit(commit) | Operation::CommitExpiring(commit)) => of_commit(commit),
+        Some(Operation::Reserve(reserve)) => reserve.commit.as_ref().map_or(0, of_commit),
+        Some(Operation::Participate(step)) => step.mutation.len(),
+        Some(Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),
+        Some(Operation::Restore(restore)) => convert::sent_bytes(restore),
+    }
+}
+
+#[cfg(test)]
+#[path = "table_test.rs"]
+mod tests;
