@@ -17,6 +17,7 @@ use crate::backup::{
     BackupInfo, BackupOptions, Block, Destination, Header, OnProgress, Totals, Writer,
 };
 use crate::rpc::message::{self, BackupReply, backup::Step};
+use crate::types::rate_limit::{RateLimiter, transfer_time};
 use crate::types::{Error, Kind, NodeId, Result};
 
 /// How long a cut may pause writes. After this many attempts for which that was too short, each further one doubles it.
@@ -156,20 +157,20 @@ impl Client {
         })?;
         let (roots, views) = (u64::from(header.settings.partitions), cut.holders.len() as u64);
         send(Output::Begin(Box::new(header))).await?;
-        let mut not_before = Instant::now();
+        let mut limiter = RateLimiter::new(Duration::ZERO);
         for (nth, node) in (0..).zip(&cut.holders) {
             let partition = cut.partitions.get(nth as usize).copied().unwrap_or(nth);
             let mut next = Some(Bytes::new());
             while let Some(start) = next {
                 let begun = Instant::now();
+                let not_before = limiter.ready_at(begun);
                 if not_before > begun {
                     tokio::time::sleep_until(not_before).await;
                 }
                 let read = Step::Read(message::ReadBlock { partition, start });
                 let reply = self.at_holder(cut, *node, read, timeout).await?;
                 if rate > 0 {
-                    not_before = not_before.max(begun)
-                        + Duration::from_secs_f64(reply.bytes as f64 / rate as f64);
+                    limiter.charge(begun, transfer_time(reply.bytes, rate));
                 }
                 next = reply.next;
                 let totals =

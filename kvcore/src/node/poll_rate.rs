@@ -18,6 +18,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::rpc::Caller;
+use crate::types::rate_limit::RateLimiter;
 
 /// What each of the first polls of a turn adds to the time until the next turn, and what each further one adds. The time is
 /// divided by the number of worker threads.
@@ -28,14 +29,20 @@ const PER_FURTHER: Duration = Duration::from_micros(100);
 const BURST: Duration = Duration::from_millis(250);
 
 /// The queue of one node.
-#[derive(Default)]
 pub(super) struct PollRate {
-    /// The time of the next turn.
-    next: tokio::sync::Mutex<Option<Instant>>,
+    /// Locked while a turn is awaited, which orders the turns.
+    limiter: tokio::sync::Mutex<RateLimiter<Instant>>,
     /// The turns that connections wait for, by the address of their caller.
     queued: Mutex<BTreeMap<usize, Arc<OnceCell<()>>>>,
     /// The polls that have passed since the last turn.
     passed: AtomicU32,
+}
+
+impl Default for PollRate {
+    fn default() -> PollRate {
+        let limiter = RateLimiter::new(BURST).into();
+        PollRate { limiter, queued: Mutex::default(), passed: AtomicU32::new(0) }
+    }
 }
 
 /// A poll's share of a turn. The last one that gives up removes the turn.
@@ -75,10 +82,9 @@ impl PollRate {
     }
 
     async fn wait(&self, connection: usize) {
-        let mut next = self.next.lock().await;
+        let mut limiter = self.limiter.lock().await;
         let now = Instant::now();
-        let oldest = now.checked_sub(BURST).unwrap_or(now);
-        let turn = next.map_or(oldest, |next| next.max(oldest));
+        let turn = limiter.ready_at(now);
         if turn > now {
             tokio::time::sleep_until(turn).await;
         }
@@ -87,7 +93,7 @@ impl PollRate {
         let cost =
             PER_FIRST * polls.min(FIRST_POLLS) + PER_FURTHER * polls.saturating_sub(FIRST_POLLS);
         let workers = Handle::current().metrics().num_workers();
-        *next = Some(turn + cost / u32::try_from(workers).unwrap_or(1).max(1));
+        limiter.charge(now, cost / u32::try_from(workers).unwrap_or(1).max(1));
     }
 }
 

@@ -8,6 +8,7 @@
 //! - [`config`], [`limits`], [`budget`] and `level`: options, limits, memory quotas and feature
 //!   levels.
 //! - [`share`]: one caller's share of a limit.
+//! - `rate_limit`: the rate limiter.
 //! - [`clock`]: the injected clock and randomness.
 //! - [`condvar`] and `os`: a fork-safe condition variable and operating system helpers.
 //! - `copier`: copies of small byte strings.
@@ -34,6 +35,7 @@ pub mod level;
 pub mod limits;
 pub(crate) mod log_limit;
 pub(crate) mod os;
+pub(crate) mod rate_limit;
 pub mod share;
 pub mod token;
 pub mod transaction;

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::options::MIB;
 use super::{Database, RocksEngine, error, handle};
 use crate::engine::Family;
+use crate::types::rate_limit::{RateLimiter, transfer_time};
 use crate::types::{Error, Kind, Result};
 
 /// Tables in level 0 at which writers of large batches are slowed down.
@@ -25,7 +26,7 @@ pub(super) const STALL: u64 = 30;
 /// From so many bytes on a batch is large.
 const LARGE: usize = MIB;
 /// Bytes a second that large batches may bring when they are slowed down.
-const SLOWED_BYTES: f64 = (16 * MIB) as f64;
+const SLOWED_BYTES: u64 = 16 * MIB as u64;
 
 /// How long to wait while nothing moves.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -42,8 +43,8 @@ const RECENT: Duration = Duration::from_secs(3);
 pub(super) struct Backlog {
     /// Of those that failed for want of space.
     looks: Mutex<Looks>,
-    /// When the next large batch may come, if many tables wait.
-    next: Mutex<Instant>,
+    /// Limits large batches while many tables wait.
+    limiter: Mutex<RateLimiter<Instant>>,
 }
 
 struct Looks {
@@ -56,7 +57,7 @@ impl Backlog {
     pub(super) fn new() -> Backlog {
         let now = Instant::now();
         let looks = Mutex::new(Looks { failures: 0, last: now, failed: None });
-        Backlog { looks, next: Mutex::new(now) }
+        Backlog { looks, limiter: Mutex::new(RateLimiter::new(Duration::ZERO)) }
     }
 
     /// Refuses a large batch that comes too soon after the one before it. To be asked before it is made.
@@ -66,8 +67,8 @@ impl Backlog {
         }
         engine.probe()?;
         let (tables, now) = (level_0(&engine.database)?, Instant::now());
-        let mut next = self.next.lock();
-        if tables >= SLOWDOWN && now < *next {
+        let mut limiter = self.limiter.lock();
+        if tables >= SLOWDOWN && now < limiter.ready_at(now) {
             return Err(Error::new(
                 Kind::Overloaded,
                 "writes are throttled by compaction; retry later",
@@ -75,7 +76,9 @@ impl Backlog {
             .with("tables", tables)
             .with("limit", SLOWDOWN));
         }
-        *next = now + Duration::from_secs_f64(bytes as f64 / SLOWED_BYTES);
+        // Batches admitted without a backlog must not add up to a long delay.
+        limiter.cap_delay(now, Duration::ZERO);
+        limiter.charge(now, transfer_time(bytes as u64, SLOWED_BYTES));
         Ok(())
     }
 

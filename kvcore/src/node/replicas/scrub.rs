@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::engine::{BULK_BYTES, Measure, keys};
 use crate::node::context::Core;
 use crate::partition::Replica;
+use crate::types::rate_limit::transfer_time;
 use crate::types::{Error, Kind, PartitionId, Result};
 
 /// The longest wait for the first pass. A process that is restarted daily must get its passes too.
@@ -57,10 +58,7 @@ async fn scrub(core: &Core, partition: PartitionId) -> Result<()> {
             };
             let (bytes, next) = core.host.reads.scans.read(read).await?;
             core.scrubbed.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-            tokio::time::sleep(Duration::from_secs_f64(
-                bytes as f64 / core.config.scrub.rate as f64,
-            ))
-            .await;
+            tokio::time::sleep(transfer_time(bytes as u64, core.config.scrub.rate)).await;
             let Some(next) = next else { break };
             range.start = next;
         }

@@ -13,6 +13,7 @@ use crate::node::storage::space::Level;
 use crate::partition::{Copied, Replica};
 use crate::raft::{Hold, blocking, offline};
 use crate::rpc::message::SplitProgress;
+use crate::types::rate_limit::transfer_time;
 use crate::types::{Error, GroupId, Kind, PartitionId, ReplicaId, Result};
 use crate::wal::Tag;
 
@@ -168,8 +169,7 @@ impl Job<'_> {
             self.note(|it| {
                 (it.copied_bytes, it.ready) = (it.copied_bytes + bytes as u64, caught_up)
             });
-            let paced =
-                Duration::from_secs_f64(paced_bytes as f64 / core.move_rate().max(1) as f64);
+            let paced = transfer_time(paced_bytes as u64, core.move_rate());
             drop(tokio::time::timeout(if caught_up { STEP } else { paced }, parent.sealed()).await);
         }
     }

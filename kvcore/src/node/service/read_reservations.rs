@@ -16,6 +16,7 @@ use crate::rpc::message::commit_check::Check;
 use crate::rpc::message::{CommitCheck, Reserve};
 use crate::types::Owner;
 use crate::types::access::Permission;
+use crate::types::rate_limit::RateLimiter;
 
 /// A token bucket of reserved time: its size, and how many times longer it takes to refill.
 const BURST: Duration = Duration::from_secs(4);
@@ -24,9 +25,9 @@ const REFILL: u32 = 5;
 const WINDOW_MS: u32 = 400;
 const PERIOD_MS: u64 = 2000;
 
-/// For each user: until when it has been charged, and when its bucket is full again.
+/// For each user: until when it has been charged, and its bucket.
 #[derive(Default)]
-pub(super) struct ReadReservations(Mutex<BTreeMap<Owner, (Instant, Instant)>>);
+pub(super) struct ReadReservations(Mutex<BTreeMap<Owner, (Instant, RateLimiter<Instant>)>>);
 
 impl ReadReservations {
     /// Shortens a user's reservation, or removes keys from it, if necessary.
@@ -44,12 +45,13 @@ impl ReadReservations {
     /// Charges a reservation, where it overlaps no earlier one. False if the bucket was empty.
     fn charge(&self, owner: Owner, hold: Duration) -> bool {
         let (mut users, now) = (self.0.lock(), Instant::now());
-        users.retain(|_, (_, full)| *full > now);
-        let (charged, full) = users.entry(owner).or_insert((now, now));
-        let (allowed, until) = (*full - now <= BURST * REFILL, now + hold.min(BURST / 2));
-        let added = until.saturating_duration_since(now.max(*charged));
-        (*charged, *full) =
-            (until.max(*charged), (*full + added * REFILL).min(now + BURST * (REFILL + 1)));
+        users.retain(|_, (_, bucket)| !bucket.used(now).is_zero());
+        let (charged, bucket) =
+            users.entry(owner).or_insert((now, RateLimiter::new(BURST * REFILL)));
+        let (allowed, until) = (bucket.ready_at(now) == now, now + hold.min(BURST / 2));
+        bucket.charge(now, until.saturating_duration_since(now.max(*charged)) * REFILL);
+        bucket.cap_delay(now, BURST);
+        *charged = until.max(*charged);
         allowed
     }
 }

@@ -3,13 +3,11 @@
 //! - `staging`: outgoing and incoming transfers, their limits and crash safety.
 //! - `receiver`: assembles one incoming snapshot.
 //! - `marker`: the install marker.
-//! - `rate_limit`: limits the send rate.
 //! - `temp_dir`: removes temporary files.
 //!
 //! This is the lowest folder of `raft`: it must not import `storage`, `replication` or `group`.
 
 pub(super) mod marker;
-pub(super) mod rate_limit;
 pub(super) mod receiver;
 pub mod staging;
 pub(super) mod temp_dir;

@@ -26,9 +26,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use super::marker::Mark;
-use super::rate_limit::Pace;
 use super::receiver::{self, Arrival};
 use super::temp_dir::{self, Folder, sync_dir};
 use crate::engine::Run;
@@ -36,6 +36,7 @@ use crate::raft::blocking::{blocking, blocking_in_place};
 use crate::raft::group_lock::{Hold, Holds};
 use crate::rpc::message;
 use crate::types::os::create_private_dir;
+use crate::types::rate_limit::{RateLimiter, transfer_time};
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::Tag;
 
@@ -56,7 +57,9 @@ struct Inner {
     memory_bytes: usize,
     sending: Arc<Semaphore>,
     taking: Arc<Semaphore>,
-    pace: Pace,
+    /// Bytes per second, for all outgoing snapshots and log catch-up together.
+    rate: AtomicU64,
+    limiter: Mutex<RateLimiter<Instant>>,
     arriving: Mutex<HashMap<Tag, Arrival>>,
     /// Replicas of whose snapshot something is at work just now.
     claimed: Mutex<HashSet<Tag>>,
@@ -103,7 +106,8 @@ impl Staging {
             memory_bytes,
             sending: Arc::new(Semaphore::new(AT_ONCE)),
             taking: Arc::new(Semaphore::new(AT_ONCE)),
-            pace: Pace::new(bytes_a_second),
+            rate: AtomicU64::new(bytes_a_second),
+            limiter: Mutex::new(RateLimiter::new(Duration::ZERO)),
             arriving: Mutex::default(),
             claimed: Mutex::default(),
             holds: Holds::default(),
@@ -114,9 +118,9 @@ impl Staging {
         })))
     }
 
-    /// Keeps what is sent to another rate from now on.
+    /// Changes the send rate. Senders that already wait keep their start times.
     pub fn set_rate(&self, bytes_a_second: u64) {
-        self.0.pace.set(bytes_a_second);
+        self.0.rate.store(bytes_a_second, Ordering::Relaxed);
     }
 
     /// What has been sent of a group's snapshot that is on its way out, in bytes; 0 if none is.
@@ -183,7 +187,14 @@ impl Staging {
 
     /// Returns when that many bytes may be sent.
     pub(crate) async fn pace(&self, bytes: usize) {
-        self.0.pace.wait(bytes).await;
+        let cost = transfer_time(bytes as u64, self.0.rate.load(Ordering::Relaxed));
+        let start = {
+            let (mut limiter, now) = (self.0.limiter.lock(), Instant::now());
+            let start = limiter.ready_at(now);
+            limiter.charge(now, cost);
+            start
+        };
+        tokio::time::sleep_until(start).await;
     }
 
     /// Takes one chunk of a replica's snapshot; it is in its file when this returns, though not synced.

@@ -212,3 +212,28 @@ async fn a_start_clears_what_is_not_marked() {
     assert!(staging.marked(tag(2)).unwrap().is_none());
     assert!(names(&dir).is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn all_senders_together_keep_the_rate() {
+    let staging = Staging::open(None, 0, 1000, 0).unwrap();
+    let began = Instant::now();
+    let senders = (0..10).map(|_| async {
+        for _ in 0..5 {
+            staging.pace(100).await;
+        }
+    });
+    futures::future::join_all(senders).await;
+    // The last one does not wait for itself to pass.
+    assert_eq!(began.elapsed().as_millis(), 4900);
+    // An idle time is not saved up.
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let began = Instant::now();
+    staging.pace(1000).await;
+    staging.pace(1000).await;
+    assert_eq!(began.elapsed().as_millis(), 1000);
+    // Half as fast, for those who come from now on.
+    staging.set_rate(500);
+    staging.pace(1000).await;
+    staging.pace(1000).await;
+    assert_eq!(began.elapsed().as_millis(), 4000);
+}
