@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use super::storage::Storage;
 use super::storage::corruption::Damage;
 use crate::engine::{erasure, keys};
-use crate::metadata::State;
+use crate::metadata::{Metadata, State};
 use crate::partition::{ReadPools, Replica, ReplicaOptions};
-use crate::raft::Confirmer;
 use crate::raft::blocking_in_place;
+use crate::raft::{Confirmer, Group};
 use crate::rpc::Pool;
 use crate::rpc::message::SplitProgress;
 use crate::types::config::NodeConfig;
@@ -27,7 +27,19 @@ use crate::wal::Tag;
 /// How long deleting waits for a state that has to catch up.
 const ERASE: Duration = Duration::from_secs(30);
 
-/// Runs the replicas that the map places on this node.
+/// The latest measurement of a local replica.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Measured {
+    /// Its approximate size.
+    pub(super) bytes: u64,
+    /// Whether it had all of its partition. A new replica receives most of it later.
+    pub(super) whole: bool,
+    /// Its count of operations, and their recent rate per second.
+    pub(super) requests: u64,
+    pub(super) rate: u64,
+}
+
+/// Runs the replicas that the metadata places on this node.
 pub(super) struct Host {
     node: NodeId,
     config: NodeConfig,
@@ -43,6 +55,11 @@ pub(super) struct Host {
     left: AtomicBool,
     /// The progress of the splits here, by their ids.
     pub(super) splits: Mutex<BTreeMap<ReplicaId, SplitProgress>>,
+    pub(super) sizes: Mutex<BTreeMap<PartitionId, Measured>>,
+    /// Whether the node is stopping, so that its replicas accept no leadership.
+    pub(super) stopping: AtomicBool,
+    /// Only for listing its group with those of the partitions.
+    metadata: Metadata,
 }
 
 impl Host {
@@ -53,6 +70,7 @@ impl Host {
         storage: Arc<Storage>,
         seam: Seam,
         damage: Arc<Damage>,
+        metadata: Metadata,
     ) -> Host {
         let (alarm, replicas) = (Notify::new(), RwLock::default());
         let left = AtomicBool::new(false);
@@ -68,6 +86,9 @@ impl Host {
             replicas,
             left,
             splits: Mutex::default(),
+            sizes: Mutex::default(),
+            stopping: AtomicBool::new(false),
+            metadata,
             reads: ReadPools::default(),
         }
     }
@@ -85,6 +106,28 @@ impl Host {
     /// All replicas here.
     pub(super) fn replicas(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
+    }
+
+    /// The groups with a replica here, including the metadata group.
+    pub(super) fn groups(&self) -> Vec<Group> {
+        self.groups_that(|_| true)
+    }
+
+    /// The groups that match a predicate. Only those are cloned.
+    pub(super) fn groups_that(&self, such: impl Fn(&Group) -> bool) -> Vec<Group> {
+        let (replicas, metadata) = (self.replicas(), self.metadata.group());
+        let all = replicas.iter().map(|replica| replica.group()).chain([&metadata]);
+        all.filter(|group| such(group)).cloned().collect()
+    }
+
+    /// A group, if there is a replica of it here.
+    pub(super) fn group(&self, id: GroupId) -> Option<Group> {
+        match id {
+            GroupId::Metadata => Some(self.metadata.group()),
+            GroupId::Partition(partition) => {
+                self.replica(partition).map(|replica| replica.group().clone())
+            }
+        }
     }
 
     /// The progress of a split here.

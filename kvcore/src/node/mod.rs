@@ -8,7 +8,7 @@
 //! - `host`: the partition replicas on this node.
 //! - `outbox`: queued steps of transactions; `poll_rate`: the rate limit on polls for changes.
 //! - `pinned_views`: the views of backups in progress; `offline`: restore and salvage, without a running node.
-//! - `context`: the state that all tasks share.
+//! - `context`: the parts of a running node that services and tasks share.
 //! - `health`: failure detection and failover.
 //! - `replicas`: reconciliation, log compaction and quiescence; `rebalance`: replica moves.
 //! - `admin`: status reports and administrative requests.

@@ -3,16 +3,16 @@
 //! Invariant: a node serves a user only by a policy that was the latest at most `MAX_AGE` ago, as shown by a ReadIndex of
 //! the metadata group. A node that is cut off therefore stops serving users rather than miss a revocation.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::ring_status::{json, parse};
 use crate::metadata::Change;
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
 use crate::raft::Group;
 use crate::rpc::message;
+use crate::types::config::NodeOptions;
 use crate::types::{Error, GroupId, Kind, Result, access, level};
 
 const MAX_AGE: Duration = Duration::from_secs(2);
@@ -24,7 +24,7 @@ const MAX_CHANGE_BYTES: usize = 128 * 1024;
 
 /// Commits a change, then gives the reachable members time to apply it.
 pub(crate) async fn change(
-    core: &Core,
+    cluster: &ClusterView,
     request: message::ChangeAccess,
     timeout: Duration,
 ) -> Result<message::AccessChanged> {
@@ -32,35 +32,36 @@ pub(crate) async fn change(
         return Err(Error::new(Kind::TooLarge, "the name or prefix is too long; shorten it"));
     }
     let deadline = Instant::now() + timeout;
-    core.decide(
-        &Change::Access { change: parse(&request.json)?, session_key: access::secret()? },
-        timeout,
-    )
-    .await?;
+    cluster
+        .decide(
+            &Change::Access { change: parse(&request.json)?, session_key: access::secret()? },
+            timeout,
+        )
+        .await?;
     let wait = SYNC_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
-    let others = core.routable().into_iter().filter(|node| *node != core.node);
+    let others = cluster.routable().into_iter().filter(|node| *node != cluster.node);
     let others = futures::future::join_all(
-        others.map(|node| core.pool.node(node).call(message::SyncAccess {}.into(), wait)),
+        others.map(|node| cluster.pool.node(node).call(message::SyncAccess {}.into(), wait)),
     );
     // A member that misses this catches up within `MAX_AGE`.
-    drop(tokio::join!(others, tokio::time::timeout(wait, sync(core))));
+    drop(tokio::join!(others, tokio::time::timeout(wait, sync(cluster))));
     Ok(message::AccessChanged {})
 }
 
 /// The current users and roles.
-pub(crate) async fn list(core: &Core) -> Result<message::AccessListed> {
-    if core.state().level >= level::ACCESS_CONTROL {
-        sync(core).await?;
+pub(crate) async fn list(cluster: &ClusterView) -> Result<message::AccessListed> {
+    if cluster.state().level >= level::ACCESS_CONTROL {
+        sync(cluster).await?;
     }
-    Ok(message::AccessListed { json: json(&core.state().policy.list())? })
+    Ok(message::AccessListed { json: json(&cluster.state().policy.list())? })
 }
 
 /// Checks that users may be served by this node's copy of the policy.
-pub(crate) fn check_current(core: &Core) -> Result<()> {
-    let (confirmed, state) = (*core.policy_confirmed.lock(), core.state());
+pub(crate) fn check_current(cluster: &ClusterView) -> Result<()> {
+    let (confirmed, state) = (*cluster.policy_confirmed.lock(), cluster.state());
     let without_users = state.founded() && state.level < level::ACCESS_CONTROL;
     if without_users
-        || confirmed.is_some_and(|at| at.elapsed() < core.config.timers.for_network(MAX_AGE))
+        || confirmed.is_some_and(|at| at.elapsed() < cluster.timers.for_network(MAX_AGE))
     {
         return Ok(());
     }
@@ -78,35 +79,35 @@ pub(crate) async fn read_index(group: &Group) -> Result<u64> {
 }
 
 /// Waits until this node has applied all metadata that was committed before the call.
-pub(crate) async fn sync(core: &Core) -> Result<()> {
-    let (begun, group) = (Instant::now(), core.metadata.group());
-    let timeout = core.config.timers.for_network(SYNC_TIMEOUT);
+pub(crate) async fn sync(cluster: &ClusterView) -> Result<()> {
+    let (begun, group) = (Instant::now(), cluster.metadata.group());
+    let timeout = cluster.timers.for_network(SYNC_TIMEOUT);
     let index = match group.leader() {
-        Some((replica, node)) if node != core.node => {
+        Some((replica, node)) if node != cluster.node => {
             let request = message::ReadIndex { group: GroupId::Metadata.number(), to: replica.0 };
             message::ReadIndexed::try_from(
-                core.pool.node(node).call(request.into(), timeout).await?,
+                cluster.pool.node(node).call(request.into(), timeout).await?,
             )?
             .index
         }
         _ => read_index(&group).await?,
     };
     group.applied(index, timeout).await?;
-    let mut confirmed = core.policy_confirmed.lock();
+    let mut confirmed = cluster.policy_confirmed.lock();
     *confirmed = confirmed.max(Some(begun));
     Ok(())
 }
 
 /// Confirms the policy regularly on a node with TLS. Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    if !core.config.tls.is_enabled() {
+pub(crate) async fn run(cluster: &ClusterView, options: &NodeOptions) {
+    if !options.tls.is_enabled() {
         return;
     }
     loop {
         let begun = Instant::now();
-        let synced = core.state().level >= level::ACCESS_CONTROL
+        let synced = cluster.state().level >= level::ACCESS_CONTROL
             && matches!(
-                tokio::time::timeout(core.config.timers.for_network(MAX_AGE), sync(&core)).await,
+                tokio::time::timeout(cluster.timers.for_network(MAX_AGE), sync(cluster)).await,
                 Ok(Ok(()))
             );
         tokio::time::sleep_until(begun + if synced { PERIOD } else { RETRY }).await;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::metadata::State;
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
+use crate::node::host::Host;
 use crate::node::rebalance::plan::{decides, propose};
 use crate::types::{NodeId, PartitionId, Result};
 
@@ -27,10 +28,11 @@ pub(crate) async fn unplaced(state: Arc<State>, node: NodeId) -> Result<usize> {
 }
 
 /// The partitions that do not serve through this node. For one without a voter here it goes by the holders' reports.
-pub(crate) fn leaderless(core: &Core) -> Vec<PartitionId> {
-    let (state, routable, vitals) = (core.state(), core.routable(), core.vitals.lock().clone());
+pub(crate) fn leaderless(cluster: &ClusterView, host: &Host) -> Vec<PartitionId> {
+    let (state, routable, vitals) =
+        (cluster.state(), cluster.routable(), cluster.vitals.lock().clone());
     let unusable = state.table.iter().filter(|(id, placed)| {
-        let led = match core.host.replica(*id).filter(|replica| replica.group().votes()) {
+        let led = match host.replica(*id).filter(|replica| replica.group().votes()) {
             Some(replica) => {
                 replica.group().has_working_leader()
                     && replica.group().leader().is_some_and(|(_, node)| routable.contains(&node))

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use super::availability::under_replicated;
 use crate::metadata::State;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
+use crate::node::host::Host;
 use crate::node::rebalance::metadata_voters;
 use crate::node::storage::space::Level;
 use crate::raft::Group;
@@ -20,11 +21,11 @@ const LISTED: usize = 16;
 const LEAST_FORWARDED: Duration = Duration::from_millis(500);
 
 /// The replicas here that are up to date and can acknowledge writes.
-pub(crate) fn current(core: &Core) -> Vec<u64> {
-    if core.is_stalled() {
+pub(crate) fn current(host: &Host, disk: &Disk) -> Vec<u64> {
+    if disk.is_stalled() {
         return Vec::new();
     }
-    core.groups_that(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
+    host.groups_that(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
 }
 
 /// What keeps the cluster from being healthy, or from doing `without` a member. Empty if nothing does.
@@ -32,38 +33,42 @@ pub(crate) fn current(core: &Core) -> Vec<u64> {
 /// # Errors
 /// `NotFound` if `without` is no member.
 pub(crate) async fn check(
-    core: &Core,
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
     without: Option<NodeId>,
     timeout: Duration,
 ) -> Result<Vec<String>> {
     // With a stalled disk, the metadata replica here may be out of date.
-    if core.is_stalled() {
-        let healthy = core.vitals.lock().iter().find(|(_, it)| !it.stalled).map(|(node, _)| *node);
+    if disk.is_stalled() {
+        let healthy =
+            cluster.vitals.lock().iter().find(|(_, it)| !it.stalled).map(|(node, _)| *node);
         let asked = message::Check { without: without.map(|node| node.0) };
         if let Some(node) = healthy.filter(|_| timeout >= LEAST_FORWARDED)
-            && let Ok(reply) = core.pool.node(node).call(asked.into(), timeout / 2).await
+            && let Ok(reply) = cluster.pool.node(node).call(asked.into(), timeout / 2).await
         {
             return Ok(message::Checked::try_from(reply)?.problems);
         }
     }
-    let mut pongs = core.survey(message::Ping { current: true, ..message::Ping::default() }).await;
-    let (state, full) = (core.state(), core.space.level() > Level::Plenty);
+    let mut pongs =
+        cluster.survey(message::Ping { current: true, ..message::Ping::default() }).await;
+    let (state, full) = (cluster.state(), disk.space.level() > Level::Plenty);
     for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
         pong.current = assumed(&state, *node, pong);
     }
     pongs.insert(
-        core.node,
+        cluster.node,
         message::Pong {
             full,
-            stalled: core.is_stalled(),
-            current: current(core),
+            stalled: disk.is_stalled(),
+            current: current(host, disk),
             ..message::Pong::default()
         },
     );
     let staying = pongs.iter().filter(|(node, _)| Some(**node) != without);
     let current: BTreeSet<_> =
         staying.flat_map(|(_, pong)| pong.current.iter().copied().map(ReplicaId)).collect();
-    let (metadata, mut problems) = (core.metadata.group(), Vec::new());
+    let (metadata, mut problems) = (cluster.metadata.group(), Vec::new());
     let voting = metadata.voters().voters;
     if !metadata.has_working_leader() {
         problems.push("the metadata group has no leader".into());
@@ -88,8 +93,7 @@ pub(crate) async fn check(
         return Ok(problems);
     }
     problems.extend(
-        core.host
-            .replicas()
+        host.replicas()
             .iter()
             .find_map(|replica| replica.check_restored().err())
             .map(|error| error.to_string()),

@@ -22,9 +22,10 @@ use std::time::Duration;
 use self::ring_status::{MoveStatus, NodeLoad, Plan, PlannedLoad, PlannedMove, RingStatus, json};
 use self::scaling::PlannedSplit;
 use self::status::Report;
-use super::context::Core;
+use super::context::{ClusterView, Disk};
 use super::health::report;
 use super::health::report::{Size, sizes};
+use super::host::Host;
 use super::rebalance::plan::{Proposal, decides, propose, running};
 use super::rebalance::{metadata_voters, split_policy};
 use crate::metadata::{Change, Member, State};
@@ -43,30 +44,42 @@ const NEWCOMERS: usize = 1000;
 const STEP: f64 = 0.3;
 
 /// Describes the node and its cluster.
-pub(super) async fn describe(core: &Core, asked: message::Describe) -> Result<message::Described> {
-    let (state, mut described) = (core.state(), message::Described::default());
-    let mut report = status::report(core);
-    report.status.lagging += availability::unplaced(state, core.node).await?;
-    let sizes = if asked.ring || asked.scaling { sizes(core).await } else { BTreeMap::new() };
+pub(super) async fn describe(
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+    asked: message::Describe,
+) -> Result<message::Described> {
+    let (state, mut described) = (cluster.state(), message::Described::default());
+    let mut report = status::report(cluster, host, disk);
+    report.status.lagging += availability::unplaced(state, cluster.node).await?;
+    let sizes = if asked.ring || asked.scaling {
+        sizes(cluster, host, disk).await
+    } else {
+        BTreeMap::new()
+    };
     if asked.ring {
-        let then = propose(core.state()).await?.then();
-        report.ring = Some(self::ring(core, &report, &then, &sizes));
+        let then = propose(cluster.state()).await?.then();
+        report.ring = Some(self::ring(cluster, host, disk, &report, &then, &sizes));
     }
     if asked.scaling {
-        described.scaling = json(&scaling::report(&core.state(), &sizes, &report::vitals(core)))?;
+        described.scaling =
+            json(&scaling::report(&cluster.state(), &sizes, &report::vitals(cluster, host, disk)))?;
     }
     Ok(message::Described { json: json(&report)?, ..described })
 }
 
 fn ring(
-    core: &Core,
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
     report: &Report,
     then: &BTreeMap<NodeId, usize>,
     sizes: &BTreeMap<PartitionId, Size>,
 ) -> RingStatus {
-    let state = core.state();
-    let mut vitals = core.vitals.lock().clone();
-    vitals.insert(core.node, report::own(core));
+    let state = cluster.state();
+    let mut vitals = cluster.vitals.lock().clone();
+    vitals.insert(cluster.node, report::own(cluster, host, disk));
     let loads = state.members.values().zip(&report.members).map(|(member, told)| {
         let known = vitals.get(&member.node);
         NodeLoad {
@@ -106,10 +119,15 @@ fn ring(
 ///
 /// # Errors
 /// `NotFound` for one that would leave but is no member; `InvalidArgument` if nobody would be left.
-pub(super) async fn plan(core: &Core, question: message::Plan) -> Result<message::Planned> {
-    let state = core.state();
+pub(super) async fn plan(
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+    question: message::Plan,
+) -> Result<message::Planned> {
+    let state = cluster.state();
     let WhatIf { state: mut assumed, names } = WhatIf::of(&state, question)?;
-    let mut sizes = sizes(core).await;
+    let mut sizes = sizes(cluster, host, disk).await;
     let (proposal, splits, sizes) = blocking(move || {
         let splits = split_policy::assume_all(&mut assumed, &mut sizes);
         Ok((Proposal::of(&assumed), splits, sizes))
@@ -143,7 +161,12 @@ pub(super) async fn plan(core: &Core, question: message::Plan) -> Result<message
     let plan = Plan {
         epoch: state.epoch().0,
         bytes: moves.iter().map(|one| one.bytes).sum(),
-        seconds: seconds(core.reachable().len(), core.move_rate(), at_once, &moves),
+        seconds: seconds(
+            cluster.reachable().len(),
+            disk.move_rate(&cluster.state()),
+            at_once,
+            &moves,
+        ),
         nodes: nodes.into_iter().map(load).collect(),
         moves,
     };
@@ -225,17 +248,17 @@ fn seconds(nodes: usize, rate: u64, moves_per_node: usize, moves: &[PlannedMove]
 /// Sees to what a person asks of the cluster.
 ///
 /// # Errors
-/// `Unsupported` for what is not known here, `NotFound`, `InvalidArgument`; as [`Core::decide`].
+/// `Unsupported` for what is not known here, `NotFound`, `InvalidArgument`; as [`ClusterView::decide`].
 pub(super) async fn manage(
-    core: &Core,
+    cluster: &ClusterView,
     asked: message::Manage,
     timeout: Duration,
 ) -> Result<message::Managed> {
     let change = match asked.action {
         Some(manage::Action::Leave(leave)) => {
             let node = NodeId(leave.node);
-            let (state, alive) = (core.state(), present(core).await);
-            let voting = core.metadata.group().voters().voters;
+            let (state, alive) = (cluster.state(), present(cluster).await);
+            let voting = cluster.metadata.group().voters().voters;
             let checked =
                 tokio::task::spawn_blocking(move || check_leave(&state, &voting, node, &alive));
             checked.await.map_err(|error| {
@@ -246,7 +269,7 @@ pub(super) async fn manage(
         Some(manage::Action::Remove(remove)) => {
             let node = NodeId(remove.node);
             if !remove.force {
-                check_removal(core, node)?;
+                check_removal(cluster, node)?;
             }
             Change::Remove { node }
         }
@@ -269,7 +292,7 @@ pub(super) async fn manage(
         Some(manage::Action::Rescale(change)) => {
             let Rescale { replication_factor, auto_split, split_size } = change.into();
             if let Some(factor) = replication_factor {
-                scaling::check_factor(&core.state(), factor, &present(core).await)?;
+                scaling::check_factor(&cluster.state(), factor, &present(cluster).await)?;
             }
             Change::Rescale { replication_factor, auto_split, split_size }
         }
@@ -283,7 +306,7 @@ pub(super) async fn manage(
             ));
         }
     };
-    core.decide(&change, timeout).await.map_err(|error| match &change {
+    cluster.decide(&change, timeout).await.map_err(|error| match &change {
         Change::Leave { node } | Change::Remove { node } => error.with("node", node),
         Change::Prefer { partition, node } => {
             error.with("partition", partition.0).with("node", node)
@@ -292,7 +315,7 @@ pub(super) async fn manage(
         _ => error,
     })?;
     // The map here may be a little older than the decision.
-    let mut state = State::clone(&core.state());
+    let mut state = State::clone(&cluster.state());
     match change {
         Change::Tune { change } => state.tuning = state.tuning.changed(&change)?,
         Change::Rescale { replication_factor, auto_split, split_size } => {
@@ -304,11 +327,11 @@ pub(super) async fn manage(
 }
 
 /// The members that can be reached, if need be by trying once more: one that has come just now may have no link yet.
-async fn present(core: &Core) -> BTreeSet<NodeId> {
-    let (state, mut present) = (core.state(), core.reachable());
+async fn present(cluster: &ClusterView) -> BTreeSet<NodeId> {
+    let (state, mut present) = (cluster.state(), cluster.reachable());
     let missing = state.members.keys().filter(|node| !present.contains(node));
     let dials = missing.map(|node| {
-        let peer = core.pool.node(*node);
+        let peer = cluster.pool.node(*node);
         async move { peer.connect(DIAL).await.is_ok().then_some(*node) }
     });
     let found = futures::future::join_all(dials).await;
@@ -374,8 +397,8 @@ fn check_leave(
 ///
 /// # Errors
 /// `InvalidArgument` with the reason if not.
-fn check_removal(core: &Core, node: NodeId) -> Result<()> {
-    let (state, mut alive) = (core.state(), core.reachable());
+fn check_removal(cluster: &ClusterView, node: NodeId) -> Result<()> {
+    let (state, mut alive) = (cluster.state(), cluster.reachable());
     if alive.contains(&node) {
         return Err(Error::new(
             Kind::InvalidArgument,
@@ -385,7 +408,7 @@ fn check_removal(core: &Core, node: NodeId) -> Result<()> {
     }
     alive.retain(|node| state.members.contains_key(node));
     check_partitions(&state, node, &alive)?;
-    let voters = core.metadata.group().voters().voters;
+    let voters = cluster.metadata.group().voters().voters;
     let votes =
         |member: &&Member| alive.contains(&member.node) && voters.contains(&member.metadata);
     let left = state.members.values().filter(votes).count();
@@ -405,8 +428,8 @@ fn check_removal(core: &Core, node: NodeId) -> Result<()> {
 ///
 /// # Errors
 /// `InvalidArgument` with the reason if not.
-pub(super) fn check_replacement(core: &Core, node: NodeId) -> Result<()> {
-    let (state, mut alive) = (core.state(), core.reachable());
+pub(super) fn check_replacement(cluster: &ClusterView, node: NodeId) -> Result<()> {
+    let (state, mut alive) = (cluster.state(), cluster.reachable());
     alive.retain(|other| *other != node && state.members.contains_key(other));
     check_partitions(&state, node, &alive)
 }

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use super::availability;
 use super::ring_status::RingStatus;
 use crate::metadata::Member;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
+use crate::node::host::Host;
 use crate::node::rebalance::plan::decides;
 use crate::node::storage::space::Level;
 use crate::raft::Voters;
@@ -103,33 +104,33 @@ pub struct Report {
 }
 
 /// Describes a running node.
-pub(crate) fn report(core: &Core) -> Report {
-    let state = core.state();
-    let reachable = core.reachable();
-    let replicas = core.host.replicas();
+pub(crate) fn report(cluster: &ClusterView, host: &Host, disk: &Disk) -> Report {
+    let state = cluster.state();
+    let reachable = cluster.reachable();
+    let replicas = host.replicas();
     let well = replicas.iter().filter(|replica| {
         let health = replica.group().health();
         health.running && health.caught_up && replica.group().votes()
     });
     let partitions = state.table.iter().map(|(partition, _)| partition);
-    let hosted = partitions.filter(|partition| state.hosted(*partition, core.node).is_some());
-    let routable = core.routable();
+    let hosted = partitions.filter(|partition| state.hosted(*partition, cluster.node).is_some());
+    let routable = cluster.routable();
     let led = replicas.iter().filter(|replica| replica.group().leads());
     let led: Vec<Voters> = led.map(|replica| replica.group().voters()).collect();
     let stuck = |partition: &PartitionId| !decides(&state, *partition, &routable);
     let wanted = state.replication_factor();
 
     let status = Status {
-        node: core.node.to_string(),
-        cluster: core.cluster.to_string(),
-        address: core.address.clone(),
+        node: cluster.node.to_string(),
+        cluster: cluster.id.to_string(),
+        address: cluster.address.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         epoch: state.epoch().0,
         partitions: state.table.layout.count(),
         replication_factor: state.scaling().replication_factor,
         replicas: replicas.len(),
         leaders: led.len(),
-        leaderless: availability::leaderless(core).len(),
+        leaderless: availability::leaderless(cluster, host).len(),
         lagging: hosted.count().saturating_sub(well.count()),
         moves: state.moves.len(),
         under_replicated: state
@@ -138,11 +139,11 @@ pub(crate) fn report(core: &Core) -> Report {
             .filter(|(partition, _)| state.sound(*partition) < wanted)
             .count(),
         durable: state.config.durable,
-        damaged: core.host.damage().all().len(),
-        full: core.space.level() > Level::Plenty,
-        leaving: state.members.get(&core.node).is_some_and(|me| me.leaving),
-        metadata_leader: core.metadata.group().leader().map(|(_, node)| node.to_string()),
-        snapshot_bytes_received: core.storage.staging().received(),
+        damaged: host.damage().all().len(),
+        full: disk.space.level() > Level::Plenty,
+        leaving: state.members.get(&cluster.node).is_some_and(|me| me.leaving),
+        metadata_leader: cluster.metadata.group().leader().map(|(_, node)| node.to_string()),
+        snapshot_bytes_received: disk.storage.staging().received(),
         joint: led.iter().filter(|group| group.joint).count(),
         learners: led.iter().map(|group| group.learners.len()).sum(),
         stuck: state.table.iter().map(|(id, _)| id).filter(stuck).map(|id| id.0).collect(),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::access;
 use super::ring_status::json;
 use crate::metadata::{Change, State};
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
 use crate::raft::blocking;
 use crate::rpc::message;
 use crate::rpc::operation::Feature;
@@ -53,16 +53,17 @@ impl UpgradeStatus {
 
 /// Answers an `Upgrade` request.
 pub(crate) async fn run(
-    core: &Core,
+    cluster: &ClusterView,
+    disk: &Disk,
     finalize: bool,
     timeout: Duration,
 ) -> Result<message::Upgraded> {
-    let state = core.state();
-    let pongs = core.survey(message::Ping::default()).await;
+    let state = cluster.state();
+    let pongs = cluster.survey(message::Ping::default()).await;
     let members = state.members.values().map(|member| MemberLevel {
         id: member.node.to_string(),
         address: member.address.clone(),
-        supported: match member.node == core.node {
+        supported: match member.node == cluster.node {
             true => Some(SUPPORTED.into()),
             false => pongs.get(&member.node).map(|pong| pong.supported_level),
         },
@@ -70,7 +71,7 @@ pub(crate) async fn run(
     let mut status = UpgradeStatus { level: state.level.into(), members: members.collect() };
     if finalize && state.level < SUPPORTED {
         status.members.iter().try_for_each(|member| check_support(member, SUPPORTED.into()))?;
-        raise(core, &state, timeout).await?;
+        raise(cluster, disk, &state, timeout).await?;
         status.level = SUPPORTED.into();
     }
     Ok(message::Upgraded { json: json(&status)? })
@@ -91,35 +92,35 @@ fn check_support(member: &MemberLevel, needed: u32) -> Result<()> {
     Err(error.with("node", &member.id).with("address", &member.address))
 }
 
-async fn raise(core: &Core, state: &State, timeout: Duration) -> Result<()> {
+async fn raise(cluster: &ClusterView, disk: &Disk, state: &State, timeout: Duration) -> Result<()> {
     let members: Vec<_> = state.members.keys().copied().collect();
     let request = message::PrepareLevel { level: SUPPORTED.into() };
-    let others = members.iter().filter(|node| **node != core.node);
+    let others = members.iter().filter(|node| **node != cluster.node);
     let prepared: Vec<_> =
-        others.map(|node| core.pool.node(*node).call(request.into(), timeout)).collect();
-    prepare(core, SUPPORTED).await?;
+        others.map(|node| cluster.pool.node(*node).call(request.into(), timeout)).collect();
+    prepare(disk, SUPPORTED).await?;
     futures::future::try_join_all(prepared).await?;
-    core.decide(&Change::Raise { level: SUPPORTED, members }, timeout).await?;
+    cluster.decide(&Change::Raise { level: SUPPORTED, members }, timeout).await?;
     tracing::info!(level = SUPPORTED, "upgrade finalized");
     Ok(())
 }
 
 /// Locks versions below that level out of this node's data directory.
-pub(crate) async fn prepare(core: &Core, level: FeatureLevel) -> Result<()> {
-    let storage = core.storage.clone();
+pub(crate) async fn prepare(disk: &Disk, level: FeatureLevel) -> Result<()> {
+    let storage = disk.storage.clone();
     blocking(move || storage.raise_level(level)).await
 }
 
 /// Checks that the cluster has reached a feature's level, and returns the level in force.
 pub(crate) async fn require_level(
-    core: &Core,
+    cluster: &ClusterView,
     Feature(needed, name): Feature,
 ) -> Result<FeatureLevel> {
-    if core.state().level < needed {
+    if cluster.state().level < needed {
         // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
-        drop(access::sync(core).await);
+        drop(access::sync(cluster).await);
     }
-    let current = core.state().level;
+    let current = cluster.state().level;
     level::require(current, needed, name).map(|()| current)
 }
 

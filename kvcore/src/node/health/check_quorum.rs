@@ -3,11 +3,11 @@
 //! transfer stops the heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Counters};
+use crate::node::host::Host;
 use crate::raft::Group;
 
 /// The least time between two checks; else half an election timeout.
@@ -18,17 +18,17 @@ const MISSES: u32 = 3;
 const FIRST_MISSES: u32 = 8;
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let period = (core.config.timers.election_max / 2).max(PERIOD);
+pub(crate) async fn run(cluster: &ClusterView, host: &Host, counters: &Counters) {
+    let period = (cluster.timers.election_max / 2).max(PERIOD);
     let mut misses = BTreeMap::new();
     let mut terms = BTreeSet::new();
     loop {
         tokio::time::sleep(period).await;
         let before = std::mem::take(&mut misses);
-        let led = core.groups_that(Group::leads);
+        let led = host.groups_that(Group::leads);
         let now: BTreeSet<_> =
             led.iter().filter_map(|group| Some((group.tag().group, group.leads_in()?))).collect();
-        core.elections_won.fetch_add(now.difference(&terms).count() as u64, Ordering::Relaxed);
+        counters.elections_won.fetch_add(now.difference(&terms).count() as u64, Ordering::Relaxed);
         terms = now;
         for group in led {
             let (id, age) = (group.tag().group, group.quorum_age());
@@ -62,8 +62,10 @@ mod tests {
         let first = Node::start(config.clone(), seam()).await.unwrap();
         config.join = vec![first.address().into()];
         let stopped = Node::start(config, seam()).await.unwrap();
-        let (group, target) =
-            (first.core.metadata.group(), stopped.core.metadata.group().tag().replica);
+        let (group, target) = (
+            first.core.cluster.metadata.group(),
+            stopped.core.cluster.metadata.group().tag().replica,
+        );
         stopped.stop().await.unwrap();
         // No other node can start an election, so the leader must end the transfer itself.
         let term = group.leads_in().unwrap();

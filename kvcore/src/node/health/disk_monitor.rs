@@ -1,9 +1,8 @@
 //! Polls free disk space, and stops the node if its data directory was removed or replaced.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::context::{Core, Departure};
+use crate::node::context::{Departed, Departure, Disk};
 use crate::node::storage::space::Keeper;
 use crate::types::Error;
 
@@ -17,13 +16,13 @@ const CALM: Duration = Duration::from_millis(200);
 const AMPLE: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Runs until it is dropped. Stops the node if its directory is no longer in place.
-pub(crate) async fn run(core: Arc<Core>, mut keeper: Keeper) {
-    if core.storage.directory().is_none() {
+pub(crate) async fn run(disk: &Disk, departed: &Departed, mut keeper: Keeper) {
+    if disk.storage.directory().is_none() {
         return;
     }
     loop {
-        let full = core.storage.log_is_full();
-        let storage = core.storage.clone();
+        let full = disk.storage.log_is_full();
+        let storage = disk.storage.clone();
         let looked = tokio::task::spawn_blocking(move || {
             storage.check_in_place()?;
             keeper.fit(&storage);
@@ -33,13 +32,13 @@ pub(crate) async fn run(core: Arc<Core>, mut keeper: Keeper) {
         keeper = match looked.await {
             Ok(Ok(keeper)) => keeper,
             Ok(Err(lost)) => {
-                core.departed.send_replace(Some(Departure::Damaged(lost.to_string())));
+                departed.send_replace(Some(Departure::Damaged(lost.to_string())));
                 return;
             }
             // Only the end of the node ends it.
             Err(_) => return,
         };
-        let ample = core.space.room().is_some_and(|room| room > AMPLE);
+        let ample = disk.space.room().is_some_and(|room| room > AMPLE);
         tokio::time::sleep(if ample { CALM } else { PERIOD }).await;
     }
 }

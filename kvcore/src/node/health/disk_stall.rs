@@ -1,11 +1,11 @@
 //! Detects a disk that has stopped completing log writes. Such a node still answers pings and sends heartbeats, so
 //! its peers would never replace it as a leader. The check does no I/O.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::node::context::Core;
+use crate::node::context::Disk;
+use crate::types::config::Timers;
 use crate::types::{Bug, planted};
 
 const PERIOD: Duration = Duration::from_millis(500);
@@ -13,18 +13,18 @@ const PERIOD: Duration = Duration::from_millis(500);
 const STALL: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    if core.storage.directory().is_none() {
+pub(crate) async fn run(disk: &Disk, timers: &Timers) {
+    if disk.storage.directory().is_none() {
         return;
     }
-    let (limit, mut before) = (STALL.max(2 * core.config.timers.election_max), Duration::ZERO);
+    let (limit, mut before) = (STALL.max(2 * timers.election_max), Duration::ZERO);
     loop {
         tokio::time::sleep(PERIOD).await;
-        let waited = core.storage.log_stalled_for();
+        let waited = disk.storage.log_stalled_for();
         // Two samples, so that a pause of this process is not taken for a stall.
         let stalled = waited >= limit && before >= PERIOD && !planted(Bug::IgnoredStall);
         before = waited;
-        match (core.stalled.swap(stalled, Ordering::Relaxed), stalled) {
+        match (disk.stalled.swap(stalled, Ordering::Relaxed), stalled) {
             (false, true) => tracing::warn!(
                 waited_ms = waited.as_millis() as u64,
                 "the disk has stalled; giving up leadership where possible. Check the disk"

@@ -8,12 +8,12 @@
 //! thesis, section 9.6).
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
+use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::raft::Group;
 use crate::types::{GroupId, NodeId, ReplicaId};
@@ -24,16 +24,16 @@ const PERIOD: Duration = Duration::from_millis(50);
 const REST: Duration = Duration::from_millis(600);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let lease = core.config.timers.election_max;
+pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
+    let lease = cluster.timers.election_max;
     // Two heartbeats more than the lease, because the other voters may have heard from the leader later.
-    let silence = lease + 2 * core.config.timers.heartbeat;
-    let mut linked = core.pool.linked();
+    let silence = lease + 2 * cluster.timers.heartbeat;
+    let mut linked = cluster.pool.linked();
     let mut lost = BTreeMap::<NodeId, Instant>::new();
     let mut asked = BTreeMap::<GroupId, Instant>::new();
     loop {
-        let state = core.state();
-        let reachable = core.reachable();
+        let state = cluster.state();
+        let reachable = cluster.reachable();
         let gone = state.members.keys().filter(|node| !reachable.contains(node));
         lost = gone
             .map(|node| (*node, lost.get(node).copied().unwrap_or_else(Instant::now)))
@@ -42,9 +42,9 @@ pub(crate) async fn run(core: Arc<Core>) {
         // When each other member counts as failed, unless it is heard from before.
         let fails_at = |node: &NodeId| match lost.get(node) {
             Some(since) => Some(*since + lease),
-            None => Some(core.pool.node(*node).last_received()? + silence),
+            None => Some(cluster.pool.node(*node).last_received()? + silence),
         };
-        let others = state.members.keys().filter(|node| **node != core.node);
+        let others = state.members.keys().filter(|node| **node != cluster.node);
         let next = others.filter_map(fails_at).min().unwrap_or_else(|| Instant::now() + silence);
         if next > Instant::now() {
             // The channel ends with the node.
@@ -55,13 +55,16 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         let expired = |node: &NodeId| fails_at(node).is_some_and(|at| at <= Instant::now());
         let mut orphaned = Vec::new();
-        let metadata = core.metadata.group().clone();
-        if leader(&core, &metadata).filter(expired).is_some_and(|it| first_of_members(&core, it)) {
+        let metadata = cluster.metadata.group().clone();
+        if leader(cluster, &metadata)
+            .filter(expired)
+            .is_some_and(|it| first_of_members(cluster, it))
+        {
             orphaned.push(metadata);
         }
-        for replica in core.host.replicas() {
+        for replica in host.replicas() {
             let group = replica.group();
-            if leader(&core, group).as_ref().is_some_and(expired) && first(&core, &replica) {
+            if leader(cluster, group).as_ref().is_some_and(expired) && first(cluster, &replica) {
                 orphaned.push(group.clone());
             }
         }
@@ -80,27 +83,27 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// The node that leads a group, as far as the replica here knows, unless that is this one.
-fn leader(core: &Core, group: &Group) -> Option<NodeId> {
+fn leader(cluster: &ClusterView, group: &Group) -> Option<NodeId> {
     let (_, node) = group.leader()?;
-    (node != core.node).then_some(node)
+    (node != cluster.node).then_some(node)
 }
 
 /// Whether this node is the first of the metadata group's voters that can be reached, the failed leader aside.
-fn first_of_members(core: &Core, leader: NodeId) -> bool {
-    let (state, mut reachable) = (core.state(), core.reachable());
+fn first_of_members(cluster: &ClusterView, leader: NodeId) -> bool {
+    let (state, mut reachable) = (cluster.state(), cluster.reachable());
     reachable.remove(&leader);
-    let voters = core.metadata.group().voters().voters;
+    let voters = cluster.metadata.group().voters().voters;
     state
         .members
         .values()
         .filter(|member| reachable.contains(&member.node) && voters.contains(&member.metadata))
         .min_by_key(|member| member.metadata)
-        .is_some_and(|heir| heir.node == core.node)
+        .is_some_and(|heir| heir.node == cluster.node)
 }
 
 /// Whether the replica is the first heir of those that can be reached.
-fn first(core: &Core, replica: &Replica) -> bool {
-    let (state, reachable) = (core.state(), core.reachable());
+fn first(cluster: &ClusterView, replica: &Replica) -> bool {
+    let (state, reachable) = (cluster.state(), cluster.reachable());
     let Some(assignment) = state.table.assignment(replica.partition()) else { return false };
     let lives = |heir: &ReplicaId| {
         assignment.replicas.iter().any(|one| one.id == *heir && reachable.contains(&one.node))

@@ -5,14 +5,13 @@
 //! removal.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use crate::metadata::Change;
-use crate::node::context::{Core, Departure, Vitals};
+use crate::node::context::{ClusterView, Departed, Departure, Disk, Vitals};
 use crate::rpc::message::{self, reply, request};
 use crate::types::NodeId;
 
@@ -24,31 +23,32 @@ const DECIDE: Duration = Duration::from_secs(2);
 const PING: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed) {
     let mut told = BTreeMap::<NodeId, String>::new();
-    let mut watch = core.metadata.watch();
-    let mut links = core.pool.linked();
+    let mut watch = cluster.metadata.watch();
+    let mut links = cluster.pool.linked();
     loop {
-        let state = core.state();
-        for member in state.members.values().filter(|member| member.node != core.node) {
+        let state = cluster.state();
+        for member in state.members.values().filter(|member| member.node != cluster.node) {
             // An address is passed on once, when the map changes: what a node says of itself over
             // its link may be newer than the map.
             if told.get(&member.node) != Some(&member.address) {
-                if told.contains_key(&member.node) || core.pool.address(member.node).is_none() {
-                    core.pool.set_address(member.node, &member.address);
+                if told.contains_key(&member.node) || cluster.pool.address(member.node).is_none() {
+                    cluster.pool.set_address(member.node, &member.address);
                 }
                 told.insert(member.node, member.address.clone());
             }
         }
-        let linked = core.reachable();
+        let linked = cluster.reachable();
         let missing = state.members.keys().filter(|node| !linked.contains(node));
-        missing.for_each(|node| core.pool.node(*node).dial());
-        ask(&core).await;
-        core.storage.staging().set_rate(core.move_rate());
-        let moved = state.members.get(&core.node).is_some_and(|me| me.address != core.address);
+        missing.for_each(|node| cluster.pool.node(*node).dial());
+        ask(cluster, departed).await;
+        disk.storage.staging().set_rate(disk.move_rate(&cluster.state()));
+        let moved =
+            state.members.get(&cluster.node).is_some_and(|me| me.address != cluster.address);
         if moved {
-            let change = Change::Readdress { node: core.node, address: core.address.clone() };
-            if let Err(error) = core.decide(&change, DECIDE).await {
+            let change = Change::Readdress { node: cluster.node, address: cluster.address.clone() };
+            if let Err(error) = cluster.decide(&change, DECIDE).await {
                 tracing::debug!(%error, "the address change is not committed yet");
             }
         }
@@ -63,11 +63,11 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// Asks every member with a link how it is. One that does not answer is left as it was: its link says
 /// whether it is there.
-async fn ask(core: &Core) {
-    let linked = core.pool.linked().borrow().clone();
+async fn ask(cluster: &ClusterView, departed: &Departed) {
+    let linked = cluster.pool.linked().borrow().clone();
     let asked = linked.iter().map(|node| {
         let ping = request::Body::Ping(message::Ping::default());
-        let answer = core.pool.node(*node).call(ping, PING);
+        let answer = cluster.pool.node(*node).call(ping, PING);
         async move { (*node, answer.await) }
     });
     let mut answers: FuturesUnordered<_> = asked.collect();
@@ -78,14 +78,14 @@ async fn ask(core: &Core) {
             }
             _ => None,
         };
-        core.pool.set_relay(node, unlinked);
+        cluster.pool.set_relay(node, unlinked);
         if let Ok(reply::Body::Pong(pong)) = answer {
-            core.vitals.lock().insert(node, Vitals::from(&pong));
-            core.pool.incarnations().set_rejection(node, None);
+            cluster.vitals.lock().insert(node, Vitals::from(&pong));
+            cluster.pool.incarnations().set_rejection(node, None);
             if pong.removed {
-                core.departed.send_replace(Some(Departure::Removed));
+                departed.send_replace(Some(Departure::Removed));
             }
         }
     }
-    core.vitals.lock().retain(|node, _| linked.contains(node));
+    cluster.vitals.lock().retain(|node, _| linked.contains(node));
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::engine::{Family, keys};
-use crate::node::context::{Core, Measured, Vitals};
+use crate::node::context::{ClusterView, Disk, Vitals};
+use crate::node::host::{Host, Measured};
+use crate::node::storage::Storage;
 use crate::node::storage::space::Level;
 use crate::partition::Replica;
 use crate::rpc::convert;
@@ -36,41 +38,41 @@ impl From<&message::Pong> for Vitals {
 }
 
 /// This node's own.
-pub(crate) fn own(core: &Core) -> Vitals {
+pub(crate) fn own(cluster: &ClusterView, host: &Host, disk: &Disk) -> Vitals {
     Vitals {
-        full: core.space.level() > Level::Plenty,
-        stalled: core.is_stalled(),
-        replicas: core.host.replicas().len(),
-        leaders: core.host.replicas().iter().filter(|replica| replica.group().leads()).count(),
-        bytes: core.sizes.lock().values().map(|measured| measured.bytes).sum(),
-        room: core.space.room(),
-        memory_room: core.storage.memory_room(),
-        leaderless: leaderless(core),
+        full: disk.space.level() > Level::Plenty,
+        stalled: disk.is_stalled(),
+        replicas: host.replicas().len(),
+        leaders: host.replicas().iter().filter(|replica| replica.group().leads()).count(),
+        bytes: host.sizes.lock().values().map(|measured| measured.bytes).sum(),
+        room: disk.space.room(),
+        memory_room: disk.storage.memory_room(),
+        leaderless: leaderless(cluster, host),
     }
 }
 
-fn leaderless(core: &Core) -> Vec<u32> {
-    let state = core.state();
+fn leaderless(cluster: &ClusterView, host: &Host) -> Vec<u32> {
+    let state = cluster.state();
     let hosted =
-        state.table.iter().map(|(id, _)| id).filter(|id| state.hosted(*id, core.node).is_some());
+        state.table.iter().map(|(id, _)| id).filter(|id| state.hosted(*id, cluster.node).is_some());
     let led = |id: &PartitionId| {
-        core.host.replica(*id).is_some_and(|replica| replica.group().has_working_leader())
+        host.replica(*id).is_some_and(|replica| replica.group().has_working_leader())
     };
     hosted.filter(|id| !led(id)).map(|id| id.0.into()).collect()
 }
 
 /// How large each partition is that this node leads, and how much of it is on its way to another; without those that
 /// have not been measured yet.
-pub(crate) fn led(core: &Core) -> Vec<message::PartitionSize> {
-    let sizes = core.sizes.lock().clone();
-    let (state, staging) = (core.state(), core.storage.staging());
-    let led = core.host.replicas().into_iter().filter(|replica| replica.group().leads());
+pub(crate) fn led(cluster: &ClusterView, host: &Host, disk: &Disk) -> Vec<message::PartitionSize> {
+    let sizes = host.sizes.lock().clone();
+    let (state, staging) = (cluster.state(), disk.storage.staging());
+    let led = host.replicas().into_iter().filter(|replica| replica.group().leads());
     let size = |partition: PartitionId| {
         let measured = sizes.get(&partition).filter(|measured| measured.whole)?;
         let split = state.scale.splits.get(&partition);
         Some(message::PartitionSize {
             requests: measured.rate,
-            copied: split.map_or(0, |split| core.host.split_progress(split.id).copied_bytes),
+            copied: split.map_or(0, |split| host.split_progress(split.id).copied_bytes),
             partition: partition.0.into(),
             bytes: measured.bytes,
             sent: staging.sent(GroupId::Partition(partition)),
@@ -80,26 +82,27 @@ pub(crate) fn led(core: &Core) -> Vec<message::PartitionSize> {
 }
 
 /// Which of these replicas run here and can lead, that of metadata among them.
-pub(crate) fn ready(core: &Core, targets: &[u64]) -> Vec<u64> {
+pub(crate) fn ready(cluster: &ClusterView, host: &Host, disk: &Disk, targets: &[u64]) -> Vec<u64> {
     // Well below a stall, so that nothing moves when all disks stall at about the same time.
-    let slow = || core.storage.log_stalled_for() >= core.config.timers.election_max;
-    if targets.is_empty() || core.stopping.load(Ordering::Acquire) || slow() {
+    let slow = || disk.storage.log_stalled_for() >= cluster.timers.election_max;
+    if targets.is_empty() || host.stopping.load(Ordering::Acquire) || slow() {
         return Vec::new();
     }
-    let partitions = core.host.replicas().into_iter().map(|replica| replica.group().clone());
-    let able = partitions.chain([core.metadata.group()]).filter(|group| group.can_take_over());
+    let partitions = host.replicas().into_iter().map(|replica| replica.group().clone());
+    let able = partitions.chain([cluster.metadata.group()]).filter(|group| group.can_take_over());
     able.map(|group| group.tag().replica.0).filter(|id| targets.contains(id)).collect()
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(host: &Arc<Host>, disk: &Disk) {
     let mut last = Instant::now();
     loop {
-        let (inner, passed) =
-            (core.clone(), std::mem::replace(&mut last, Instant::now()).elapsed());
-        let measured = tokio::task::spawn_blocking(move || measure(&inner, passed)).await;
+        let passed = std::mem::replace(&mut last, Instant::now()).elapsed();
+        let (measuring, storage) = (host.clone(), disk.storage.clone());
+        let measured =
+            tokio::task::spawn_blocking(move || measure(&measuring, &storage, passed)).await;
         match measured {
-            Ok(Ok(sizes)) => *core.sizes.lock() = sizes,
+            Ok(Ok(sizes)) => *host.sizes.lock() = sizes,
             // The state is being opened anew, perhaps.
             Ok(Err(error)) => tracing::debug!(%error, "cannot measure replica sizes"),
             // Only the end of the node ends it.
@@ -108,7 +111,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let due = Instant::now() + PERIOD;
         loop {
             tokio::time::sleep(STEP).await;
-            if Instant::now() >= due || lacks_some(&core) {
+            if Instant::now() >= due || lacks_some(host) {
                 break;
             }
         }
@@ -116,17 +119,21 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// Whether a replica leads here of which nobody knows how large it is.
-fn lacks_some(core: &Core) -> bool {
-    let sizes = core.sizes.lock();
+fn lacks_some(host: &Host) -> bool {
+    let sizes = host.sizes.lock();
     let known = |partition| sizes.get(&partition).is_some_and(|measured| measured.whole);
-    let replicas = core.host.replicas();
+    let replicas = host.replicas();
     replicas.iter().any(|replica| !known(replica.partition()) && replica.group().leads())
 }
 
 /// Measures the replicas here. Blocks: what the files hold stands in blocks of theirs.
-fn measure(core: &Core, passed: Duration) -> Result<BTreeMap<PartitionId, Measured>> {
-    let engine = core.storage.engine();
-    let (replicas, before) = (core.host.replicas(), core.sizes.lock().clone());
+fn measure(
+    host: &Host,
+    storage: &Storage,
+    passed: Duration,
+) -> Result<BTreeMap<PartitionId, Measured>> {
+    let engine = storage.engine();
+    let (replicas, before) = (host.replicas(), host.sizes.lock().clone());
     let size = |replica: &Arc<Replica>| {
         let (partition, whole) = (replica.partition(), replica.group().votes());
         let range = keys::data_range(GroupId::Partition(partition));
@@ -162,15 +169,19 @@ pub(crate) struct Size {
 }
 
 /// How large the partitions are, as their leaders say that can be reached.
-pub(crate) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
-    let linked = core.pool.linked().borrow().clone();
+pub(crate) async fn sizes(
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+) -> BTreeMap<PartitionId, Size> {
+    let linked = cluster.pool.linked().borrow().clone();
     let asked = linked.iter().map(|node| {
-        core.pool.node(*node).call(
+        cluster.pool.node(*node).call(
             request::Body::Ping(message::Ping { sizes: true, ..message::Ping::default() }),
             SURVEY,
         )
     });
-    let mut reports = vec![(core.node, led(core))];
+    let mut reports = vec![(cluster.node, led(cluster, host, disk))];
     for (node, answer) in linked.iter().zip(futures::future::join_all(asked).await) {
         if let Ok(reply::Body::Pong(pong)) = answer {
             reports.push((*node, pong.sizes));
@@ -187,9 +198,9 @@ pub(crate) async fn sizes(core: &Core) -> BTreeMap<PartitionId, Size> {
 }
 
 /// How each reachable member was when it was last asked, and how this node is now.
-pub(crate) fn vitals(core: &Core) -> BTreeMap<NodeId, Vitals> {
-    let (reachable, mut vitals) = (core.reachable(), core.vitals.lock().clone());
+pub(crate) fn vitals(cluster: &ClusterView, host: &Host, disk: &Disk) -> BTreeMap<NodeId, Vitals> {
+    let (reachable, mut vitals) = (cluster.reachable(), cluster.vitals.lock().clone());
     vitals.retain(|node, _| reachable.contains(node));
-    vitals.insert(core.node, own(core));
+    vitals.insert(cluster.node, own(cluster, host, disk));
     vitals
 }

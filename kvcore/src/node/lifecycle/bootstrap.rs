@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::metadata::{Change, Metadata, NewMember};
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
 use crate::node::storage::identity::Place;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Pool, Probed, convert};
@@ -254,31 +254,36 @@ fn lasting(kind: Kind) -> bool {
 ///
 /// # Errors
 /// What its group refuses it with; `Unavailable` if that elects nobody in time.
-pub(crate) async fn found(core: &Core, config: ClusterConfig, level: FeatureLevel) -> Result<()> {
-    core.metadata.found(core.node).await?;
-    if core.state().founded() {
+pub(crate) async fn found(
+    cluster: &ClusterView,
+    options: &NodeOptions,
+    config: ClusterConfig,
+    level: FeatureLevel,
+) -> Result<()> {
+    cluster.metadata.found(cluster.node).await?;
+    if cluster.state().founded() {
         return Ok(());
     }
     let deadline = Instant::now() + FOUND;
     let founder = NewMember {
-        node: core.node,
-        address: core.address.clone(),
-        zone: core.config.zone.clone(),
-        weight_milli: core.config.weight_milli()?,
+        node: cluster.node,
+        address: cluster.address.clone(),
+        zone: options.zone.clone(),
+        weight_milli: options.weight_milli()?,
     };
     let change = match level {
-        0 => Change::Found { cluster: core.cluster, config, founder },
-        level::SCALING.. if core.config.founding.partitions.is_none() => {
-            Change::FoundSplitting { cluster: core.cluster, config, founder, level }
+        0 => Change::Found { cluster: cluster.id, config, founder },
+        level::SCALING.. if options.founding.partitions.is_none() => {
+            Change::FoundSplitting { cluster: cluster.id, config, founder, level }
         }
-        _ => Change::FoundAt { cluster: core.cluster, config, founder, level },
+        _ => Change::FoundAt { cluster: cluster.id, config, founder, level },
     };
-    while !core.state().founded() {
-        match core.decide(&change, FOUND).await {
+    while !cluster.state().founded() {
+        match cluster.decide(&change, FOUND).await {
             Ok(_) => return Ok(()),
             // The group has elected nobody yet, or the founding is on its way here.
             Err(error) if error.kind() == Kind::Unavailable && Instant::now() < deadline => {
-                core.metadata.group().changed(LOOK).await;
+                cluster.metadata.group().changed(LOOK).await;
             }
             Err(error) => return Err(error),
         }

@@ -2,7 +2,6 @@
 //! peers reject its own.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::metadata::Member;
-use crate::node::context::{Core, Departure};
+use crate::node::context::{ClusterView, Departed, Departure, Disk};
 use crate::node::storage::Storage;
 use crate::node::storage::directory::PEERS;
 use crate::raft::blocking;
@@ -55,15 +54,15 @@ pub(crate) fn load(dir: &Path) -> Stored {
 }
 
 /// Stores the records if they differ from the file.
-pub(crate) async fn save(core: &Core) {
-    let (state, storage) = (core.state(), core.storage.clone());
-    let mut records = core
+pub(crate) async fn save(cluster: &ClusterView, disk: &Disk) {
+    let (state, storage) = (cluster.state(), disk.storage.clone());
+    let mut records = cluster
         .pool
         .incarnations()
         .records(|node| !state.founded() || state.members.contains_key(node));
-    records.retain(|record| record.node != core.node);
-    let old = core.pool.incarnations().rejection() == Some(Rejection::RolledBack);
-    let records = Stored { peers: records, old_copy: old.then_some(core.node) };
+    records.retain(|record| record.node != cluster.node);
+    let old = cluster.pool.incarnations().rejection() == Some(Rejection::RolledBack);
+    let records = Stored { peers: records, old_copy: old.then_some(cluster.node) };
     if records == Stored::default() {
         return;
     }
@@ -81,13 +80,13 @@ pub(crate) async fn save(core: &Core) {
 }
 
 /// Gives all reachable members the chance to reject this process before it serves or votes.
-pub(crate) async fn introduce(core: &Core) -> Option<Rejection> {
-    let (state, deadline) = (core.state(), Instant::now() + STALE_LINK);
+pub(crate) async fn introduce(cluster: &ClusterView) -> Option<Rejection> {
+    let (state, deadline) = (cluster.state(), Instant::now() + STALE_LINK);
     loop {
-        let others = state.members.values().filter(|member| member.node != core.node);
+        let others = state.members.values().filter(|member| member.node != cluster.node);
         let dropped =
-            futures::future::join_all(others.map(|member| drops_link(core, member))).await;
-        let rejection = core.pool.incarnations().rejection();
+            futures::future::join_all(others.map(|member| drops_link(cluster, member))).await;
+        let rejection = cluster.pool.incarnations().rejection();
         let undecided =
             rejection.map_or(dropped.contains(&true), |why| why != Rejection::RolledBack);
         if !undecided || Instant::now() >= deadline {
@@ -98,27 +97,27 @@ pub(crate) async fn introduce(core: &Core) -> Option<Rejection> {
 }
 
 /// Pings a member; whether it closed the link instead of answering. A peer that dialed rejects this process that way.
-async fn drops_link(core: &Core, member: &Member) -> bool {
-    if core.pool.address(member.node).is_none() {
-        core.pool.set_address(member.node, &member.address);
+async fn drops_link(cluster: &ClusterView, member: &Member) -> bool {
+    if cluster.pool.address(member.node).is_none() {
+        cluster.pool.set_address(member.node, &member.address);
     }
-    let peer = core.pool.node(member.node);
+    let peer = cluster.pool.node(member.node);
     let linked = peer.connected();
     let answer =
-        peer.call(rpc::message::Ping::default().into(), core.config.timers.for_network(DIAL)).await;
+        peer.call(rpc::message::Ping::default().into(), cluster.timers.for_network(DIAL)).await;
     // Any answer, even a refusal to serve, shows that the peer has kept the link.
     if peer.connected() && !answer.is_err_and(|error| error.kind() == Kind::Timeout) {
-        core.pool.incarnations().set_rejection(member.node, None);
+        cluster.pool.incarnations().set_rejection(member.node, None);
     }
     linked && !peer.connected()
 }
 
 /// Saves the records regularly, and stops the node if a member rejects it later. Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed) {
     let saving = async {
         loop {
             tokio::time::sleep(SAVE).await;
-            save(&core).await;
+            save(cluster, disk).await;
         }
     };
     let watching = async {
@@ -126,7 +125,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let mut rejected = Duration::ZERO;
         loop {
             tokio::time::sleep(PERIOD).await;
-            match core.pool.incarnations().rejection() {
+            match cluster.pool.incarnations().rejection() {
                 None | Some(Rejection::Opening) => rejected = Duration::ZERO,
                 // Longer than a starting duplicate waits, so that it is the one to stop.
                 Some(Rejection::Duplicate) if rejected < 2 * STALE_LINK => rejected += PERIOD,
@@ -142,7 +141,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     };
     tokio::select! {
         () = saving => {}
-        reason = watching => drop(core.departed.send_replace(Some(Departure::Damaged(reason)))),
+        reason = watching => drop(departed.send_replace(Some(Departure::Damaged(reason)))),
     }
-    save(&core).await;
+    save(cluster, disk).await;
 }

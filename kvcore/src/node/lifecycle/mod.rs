@@ -1,6 +1,6 @@
 //! Start-up, bootstrap, readiness and shutdown.
 //!
-//! - `start` starts and stops the node and its tasks, and `storage` closes its storage.
+//! - `start` starts and stops the node, `tasks` starts its background tasks, and `storage` closes its storage.
 //! - `bootstrap` joins or creates a cluster.
 //! - `readiness` decides when the node has started and when it is ready.
 //! - `incarnation` detects rolled-back data directories and duplicate node ids.
@@ -15,3 +15,4 @@ mod rebuild;
 pub(super) mod removal;
 pub(super) mod start;
 mod storage;
+mod tasks;

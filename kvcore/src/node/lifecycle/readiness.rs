@@ -11,11 +11,12 @@ use tokio::time::Instant;
 
 use super::removal;
 use crate::node::admin::availability::{leaderless, under_replicated, unplaced};
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Departed, Disk};
+use crate::node::host::Host;
 use crate::node::rebalance::metadata_voters;
 use crate::node::rebalance::plan::decides;
 use crate::node::service::dispatch::Handlers;
-use crate::node::storage::identity::Place;
+use crate::types::config::NodeOptions;
 use crate::types::{Error, Kind, Result};
 
 /// How long a node that comes back waits for its partitions to have leaders, before it says that it
@@ -29,7 +30,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 
 /// Keeps the node's health service up to date.
 pub(crate) struct Readiness {
-    core: Arc<Core>,
+    cluster: Arc<ClusterView>,
+    host: Arc<Host>,
     handlers: Arc<Handlers>,
     /// The members to wait for, on a node that has just created its cluster with `bootstrap_expect`.
     expected: Option<u16>,
@@ -42,10 +44,16 @@ pub(crate) struct Readiness {
 }
 
 impl Readiness {
-    pub(crate) fn new(core: Arc<Core>, handlers: Arc<Handlers>, founder: bool) -> Readiness {
+    pub(crate) fn new(
+        cluster: Arc<ClusterView>,
+        host: Arc<Host>,
+        handlers: Arc<Handlers>,
+        expected: Option<u16>,
+    ) -> Readiness {
         Readiness {
-            expected: core.config.bootstrap_expect.filter(|_| founder),
-            core,
+            expected,
+            cluster,
+            host,
             handlers,
             joined: false,
             served: None,
@@ -57,16 +65,21 @@ impl Readiness {
     ///
     /// # Errors
     /// Why the node has stopped meanwhile.
-    pub(crate) async fn wait(&mut self, deadline: Option<Instant>) -> Result<()> {
+    pub(crate) async fn wait(
+        &mut self,
+        disk: &Disk,
+        departed: &Departed,
+        deadline: Option<Instant>,
+    ) -> Result<()> {
         let deadline = deadline.map(|deadline| deadline.min(Instant::now() + SHARE));
         while !self.update().await?
             && let Some(deadline) = deadline
         {
-            if self.core.departed.borrow().is_some() {
-                return Err(removal::refusal(&self.core));
+            if departed.borrow().is_some() {
+                return Err(removal::refusal(disk, departed));
             }
-            let paused = self.core.state().tuning.paused
-                && under_replicated(&self.core.state()).next().is_some();
+            let paused = self.cluster.state().tuning.paused
+                && under_replicated(&self.cluster.state()).next().is_some();
             if paused || Instant::now() >= deadline {
                 tracing::warn!(
                     paused,
@@ -87,9 +100,10 @@ impl Readiness {
     }
 
     async fn update(&mut self) -> Result<bool> {
-        let core = &self.core;
+        let (cluster, host) = (&self.cluster, &self.host);
         self.joined = self.joined || self.has_share().await?;
-        let (state, routable, unusable) = (core.state(), core.routable(), leaderless(core));
+        let (state, routable, unusable) =
+            (cluster.state(), cluster.routable(), leaderless(cluster, host));
         if self.joined && unusable.is_empty() {
             self.served = Some(Instant::now());
         }
@@ -97,7 +111,7 @@ impl Readiness {
             self.served_some = Some(Instant::now());
         }
         // An ordinary election must not make every node unready.
-        let recent = |at: Instant| at.elapsed() < 3 * core.config.timers.election_max + PERIOD;
+        let recent = |at: Instant| at.elapsed() < 3 * cluster.timers.election_max + PERIOD;
         let ready = unusable.iter().all(|partition| decides(&state, *partition, &routable))
             && self.served.is_some_and(recent);
         self.handlers.set_ready(ready, self.served_some.is_some_and(recent));
@@ -105,17 +119,17 @@ impl Readiness {
     }
 
     async fn has_share(&self) -> Result<bool> {
-        let (core, state) = (&self.core, self.core.state());
-        let metadata = core.metadata.group();
+        let (cluster, host, state) = (&self.cluster, &self.host, self.cluster.state());
+        let metadata = cluster.metadata.group();
         let chosen = metadata_voters::expected(&state, &metadata.voters().voters);
         let concerned = self.expected.is_some() || chosen.contains(&metadata.tag().replica);
-        let votes = |id| core.host.replica(id).is_some_and(|replica| replica.group().votes());
+        let votes = |id| host.replica(id).is_some_and(|replica| replica.group().votes());
         let placed = state
             .table
             .iter()
-            .all(|(id, placed)| placed.replica_on(core.node).is_none() || votes(id));
+            .all(|(id, placed)| placed.replica_on(cluster.node).is_none() || votes(id));
         let arriving = under_replicated(&state)
-            .any(|id| state.moves.get(&id).is_some_and(|step| step.leads_to(core.node)));
+            .any(|id| state.moves.get(&id).is_some_and(|step| step.leads_to(cluster.node)));
         let complete = self.expected.is_none_or(|nodes| {
             state.members.len() >= nodes.into() && under_replicated(&state).next().is_none()
         });
@@ -123,64 +137,67 @@ impl Readiness {
             && placed
             && !arriving
             && (!concerned || metadata.settled(&chosen))
-            && unplaced(state, core.node).await? == 0)
+            && unplaced(state, cluster.node).await? == 0)
     }
 }
 
 /// Waits until the node can serve.
 pub(crate) async fn started(
-    core: &Core,
-    place: &Place,
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+    departed: &Departed,
+    options: &NodeOptions,
     resumed: bool,
     deadline: Instant,
 ) -> Result<()> {
     let grace = Instant::now() + GRACE;
     loop {
-        let state = core.state();
-        if core.departed.borrow().is_some() {
-            return Err(removal::refusal(core));
+        let state = cluster.state();
+        if departed.borrow().is_some() {
+            return Err(removal::refusal(disk, departed));
         }
         if state.founded() {
-            state.check_settings(&core.config.founding, core.config.data_dir.is_some())?;
+            state.check_settings(&options.founding, options.data_dir.is_some())?;
         }
-        let member = state.founded() && state.members.contains_key(&core.node);
+        let member = state.founded() && state.members.contains_key(&cluster.node);
         let settled = state.table.iter().filter(|(partition, placed)| {
             // One on its way may take long, and others serve until it is here. A damaged one is none to
             // wait for either, nor a child that may have to be copied first.
-            let placed = placed.replica_on(core.node).map(|replica| replica.id);
+            let placed = placed.replica_on(cluster.node).map(|replica| replica.id);
             placed.is_some()
                 && state.split_creating(*partition).is_none()
-                && placed == state.hosted(*partition, core.node)
-                && placed != core.host.damage().of(*partition)
+                && placed == state.hosted(*partition, cluster.node)
+                && placed != host.damage().of(*partition)
         });
         let replicas: Option<Vec<_>> =
-            settled.map(|(partition, _)| core.host.replica(partition)).collect();
+            settled.map(|(partition, _)| host.replica(partition)).collect();
         if let Some(replicas) = replicas.filter(|_| member) {
-            let led = core.metadata.group().has_working_leader()
+            let led = cluster.metadata.group().has_working_leader()
                 && replicas.iter().all(|replica| replica.group().has_working_leader());
             if led || (resumed && Instant::now() >= grace) {
-                return report_ignored_settings(core);
+                return report_ignored_settings(cluster, options);
             }
         }
         if Instant::now() >= deadline {
             return Err(Error::new(Kind::Unavailable, "timed out starting the node; check that a quorum of members is running and reachable")
                 .with("member", member)
-                .with("cluster", place.cluster)
-                .with("start_timeout_ms", core.config.start_timeout.as_millis()));
+                .with("cluster", cluster.id)
+                .with("start_timeout_ms", options.start_timeout.as_millis()));
         }
         tokio::time::sleep(LOOK).await;
     }
 }
 
 /// Warns about settings that differ from those with which the node joined.
-fn report_ignored_settings(core: &Core) -> Result<()> {
-    let state = core.state();
-    let Some(member) = state.members.get(&core.node) else { return Ok(()) };
+fn report_ignored_settings(cluster: &ClusterView, options: &NodeOptions) -> Result<()> {
+    let state = cluster.state();
+    let Some(member) = state.members.get(&cluster.node) else { return Ok(()) };
     let zone = |zone: &Option<String>| zone.clone().unwrap_or_default();
     let weight = |milli: u32| (f64::from(milli) / 1000.0).to_string();
     for (setting, configured, in_effect) in [
-        ("zone", zone(&core.config.zone), zone(&member.zone)),
-        ("weight", weight(core.config.weight_milli()?), weight(member.weight_milli)),
+        ("zone", zone(&options.zone), zone(&member.zone)),
+        ("weight", weight(options.weight_milli()?), weight(member.weight_milli)),
     ] {
         if configured != in_effect {
             tracing::warn!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::bootstrap::Seeker;
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
 use crate::node::storage::directory::{Directory, PEERS};
 use crate::node::storage::identity::Identity;
 use crate::raft::blocking;
@@ -34,27 +34,30 @@ impl Rebuild {
     ///
     /// # Errors
     /// `InvalidArgument` for a duplicate; `Corruption` for a copy at another address, which is not meant to replace the member.
-    pub(crate) fn rejected(core: &Core, rejection: Rejection) -> Result<Rebuild> {
-        let state = core.state();
+    pub(crate) fn rejected(cluster: &ClusterView, rejection: Rejection) -> Result<Rebuild> {
+        let state = cluster.state();
         if rejection == Rejection::Duplicate {
-            return Err(rejection.error().into_kind(Kind::InvalidArgument).with("node", core.node));
+            return Err(rejection
+                .error()
+                .into_kind(Kind::InvalidArgument)
+                .with("node", cluster.node));
         }
         if let Some(member) =
-            state.members.get(&core.node).filter(|member| member.address != core.address)
+            state.members.get(&cluster.node).filter(|member| member.address != cluster.address)
         {
             let remedy =
                 "start it at the member's address to rebuild it, or use an empty directory";
             return Err(Error::new(Kind::Corruption, format!("{}; {remedy}", rejection.error()))
                 .with("member_address", &member.address));
         }
-        let others = state.members.keys().filter(|node| **node != core.node);
-        let peers = others.filter_map(|node| core.pool.address(*node)).collect();
+        let others = state.members.keys().filter(|node| **node != cluster.node);
+        let peers = others.filter_map(|node| cluster.pool.address(*node)).collect();
         Ok(Rebuild {
-            node: core.node,
-            cluster: core.cluster,
-            address: core.address.clone(),
+            node: cluster.node,
+            cluster: cluster.id,
+            address: cluster.address.clone(),
             peers,
-            security: core.pool.security().clone(),
+            security: cluster.pool.security().clone(),
             corruption: None,
         })
     }

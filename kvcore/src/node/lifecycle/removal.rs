@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
-use crate::node::context::{Core, Departure};
+use crate::node::context::{ClusterView, Departed, Departure, Disk};
 use crate::node::service::dispatch::Handlers;
 use crate::types::{Error, Kind};
 
 /// Waits until the node has left, or was removed: its map says so, or another member does, for one that was
 /// away meanwhile gets no newer map. Then nothing of it serves any more; that nothing votes either is seen to
 /// by [`upkeep`](crate::node::replicas::reconciler), which would start it again otherwise.
-pub(crate) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
-    let mut told = core.departed.subscribe();
-    let mut watch = core.metadata.watch();
+pub(crate) async fn run(cluster: &ClusterView, departed: &Departed, handlers: Arc<Handlers>) {
+    let mut told = departed.subscribe();
+    let mut watch = cluster.metadata.watch();
     let departure = loop {
         if let Some(departure) = told.borrow_and_update().clone() {
             break departure;
         }
-        if watch.borrow_and_update().removed.contains(&core.node) {
-            core.departed.send_replace(Some(Departure::Removed));
+        if watch.borrow_and_update().removed.contains(&cluster.node) {
+            departed.send_replace(Some(Departure::Removed));
             continue;
         }
         tokio::select! {
@@ -29,26 +29,26 @@ pub(crate) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
     handlers.depart(departure.clone());
     match departure {
         Departure::Removed => {
-            tracing::info!(node = %core.node, "the node is no longer a member of the cluster");
+            tracing::info!(node = %cluster.node, "the node is no longer a member of the cluster");
         }
         Departure::Damaged(what) => {
-            tracing::error!(node = %core.node, %what, "the node stopped serving because its stored data is unusable");
+            tracing::error!(node = %cluster.node, %what, "the node stopped serving because its stored data is unusable");
             // As long as there are links the others take it for alive.
-            core.pool.close().await;
+            cluster.pool.close().await;
         }
     }
 }
 
 /// Why a node that is a member no longer cannot be started.
-pub(crate) fn refusal(core: &Core) -> Error {
-    if let Some(Err(failure)) = core.departed.borrow().as_ref().map(Departure::outcome) {
+pub(crate) fn refusal(disk: &Disk, departed: &Departed) -> Error {
+    if let Some(Err(failure)) = departed.borrow().as_ref().map(Departure::outcome) {
         return failure;
     }
     let error = Error::new(
         Kind::InvalidArgument,
         "the node was removed from the cluster; start it with an empty data directory to join as a new node",
     );
-    match core.storage.directory() {
+    match disk.storage.directory() {
         Some(dir) => error.with("data_dir", dir.display()),
         None => error,
     }

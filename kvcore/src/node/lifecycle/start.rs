@@ -19,17 +19,14 @@ use super::listen::{Listening, listen};
 use super::readiness::Readiness;
 use super::rebuild::Rebuild;
 use super::storage::{abandon, close, mend, release};
-use super::{readiness, removal};
+use super::{readiness, tasks};
 use crate::metadata::{Metadata, MetadataOptions};
-use crate::node::admin::access;
-use crate::node::context::{Core, Departure};
-use crate::node::health::{check_quorum, disk_monitor, disk_stall, failover, liveness, report};
+use crate::node::context::{ClusterView, Core, Departure, Disk, KvService};
 use crate::node::host::Host;
-use crate::node::rebalance::{catch_up, executor, scheduler};
-use crate::node::replicas::{log_compaction, quiescence, reclaim, reconciler, scrub, splitter};
+use crate::node::rebalance::executor;
+use crate::node::replicas::log_compaction;
 use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
-use crate::node::service::transactions::resolver;
 use crate::node::storage::Storage;
 use crate::node::storage::corruption::Damage;
 use crate::node::storage::directory::Directory;
@@ -114,43 +111,24 @@ impl Node {
 
     /// Starts answering requests, and starts the tasks.
     async fn serve(&mut self, place: &Place, keeper: space::Keeper) -> Result<()> {
-        let (core, tasks) = (&self.core, &mut self.tasks);
-        core.pool.incarnations().report(core.storage.log_sequence.clone());
+        let core = &self.core;
+        core.cluster.pool.incarnations().report(core.disk.storage.log_sequence.clone());
         self.handlers.0.open(core.clone());
         if let Some(founding) = &place.founding {
-            found(core, founding.clone(), place.level).await?;
+            found(&core.cluster, &core.options, founding.clone(), place.level).await?;
         }
-        tasks.spawn(reconciler::run(core.clone()).boxed());
-        tasks.spawn(disk_monitor::run(core.clone(), keeper).boxed());
-        tasks.spawn(disk_stall::run(core.clone()).boxed());
-        tasks.spawn(log_compaction::run(core.clone()).boxed());
-        tasks.spawn(reclaim::run(core.clone()).boxed());
-        tasks.spawn(liveness::run(core.clone()).boxed());
-        tasks.spawn(executor::run(core.clone()).boxed());
-        tasks.spawn(scheduler::run(core.clone()).boxed());
-        tasks.spawn(splitter::run(core.clone()).boxed());
-        tasks.spawn(failover::run(core.clone()).boxed());
-        tasks.spawn(quiescence::run(core.clone()).boxed());
-        tasks.spawn(check_quorum::run(core.clone()).boxed());
-        tasks.spawn(catch_up::run(core.clone()).boxed());
-        tasks.spawn(access::run(core.clone()).boxed());
-        tasks.spawn(resolver::run(core.clone()).boxed());
-        tasks.spawn(sweeper::run(core.clone()).boxed());
-        tasks.spawn(scrub::run(core.clone()).boxed());
-        tasks.spawn(report::run(core.clone()).boxed());
-        tasks.spawn(removal::run(core.clone(), self.handlers.0.clone()).boxed());
-        tasks.spawn(incarnation::run(core.clone()).boxed());
+        tasks::spawn_all(&mut self.tasks, core, keeper, self.handlers.0.clone());
         Ok(())
     }
 
     /// The node's id.
     pub fn id(&self) -> NodeId {
-        self.core.node
+        self.core.cluster.node
     }
 
     /// Its cluster.
     pub fn cluster(&self) -> ClusterId {
-        self.core.cluster
+        self.core.cluster.id
     }
 
     /// Where it listens.
@@ -165,22 +143,22 @@ impl Node {
 
     /// What others dial.
     pub fn address(&self) -> &str {
-        &self.core.address
+        &self.core.cluster.address
     }
 
     /// How many root partitions its cluster has.
     pub fn partitions(&self) -> u16 {
-        self.core.state().config.partitions
+        self.core.cluster.state().config.partitions
     }
 
     /// The node as its own peer, for clients in this process.
     pub fn peer(&self) -> Peer {
         let caller = Caller {
-            node: Some(self.core.node),
-            address: Some(self.core.address.clone()),
-            cluster: Some(self.core.cluster),
+            node: Some(self.core.cluster.node),
+            address: Some(self.core.cluster.address.clone()),
+            cluster: Some(self.core.cluster.id),
             bulk: false,
-            origin: Origin { owner: Owner::host(self.core.node), ..Origin::LOCAL },
+            origin: Origin { owner: Owner::host(self.core.cluster.node), ..Origin::LOCAL },
         };
         Peer::local(self.handlers.0.clone(), Arc::new(caller))
     }
@@ -199,27 +177,28 @@ impl Node {
     pub async fn stop(self) -> Result<()> {
         let Node { core, handlers, mut tasks, directory, .. } = self;
         // First of all, so that nobody gives back what is handed over.
-        core.stopping.store(true, Ordering::Release);
+        core.host.stopping.store(true, Ordering::Release);
         handlers.0.set_ready(false, false);
-        core.outbox.drain().await;
+        core.service.outbox.drain().await;
         tasks.shutdown().await;
-        sweeper::before_stop(&core).await;
-        executor::hand_over_all(&core).await;
+        sweeper::before_stop(&core.host, &core.disk).await;
+        executor::hand_over_all(&core.cluster, &core.host).await;
         handlers.0.close();
-        if let Err(error) = log_compaction::before_stop(&core).await {
+        if let Err(error) = log_compaction::before_stop(&core.cluster, &core.host, &core.disk).await
+        {
             tracing::warn!(%error, "cannot shrink the log before stopping");
         }
         // The links before the replicas, so that nothing is asked of a replica that is stopping.
-        core.pool.close().await;
-        if core.storage.log_is_full() {
+        core.cluster.pool.close().await;
+        if core.disk.storage.log_is_full() {
             // Nobody waits for room any more: they would not stop before there is some.
-            core.storage.end_log();
+            core.disk.storage.end_log();
         }
         core.host.stop().await;
-        core.metadata.stop().await;
-        core.pinned.clear();
-        incarnation::save(&core).await;
-        let storage = core.storage.clone();
+        core.cluster.metadata.stop().await;
+        core.backups.clear();
+        incarnation::save(&core.cluster, &core.disk).await;
+        let storage = core.disk.storage.clone();
         drop(core);
         let closed = close(storage.clone()).await;
         let released = release(storage).await;
@@ -295,19 +274,32 @@ impl Ground {
             directory: self.directory,
         };
         let started = async {
-            if let Some(rejection) = incarnation::introduce(&node.core).await {
-                *old_copy = Some(Rebuild::rejected(&node.core, rejection)?);
+            let core = node.core.clone();
+            if let Some(rejection) = incarnation::introduce(&core.cluster).await {
+                *old_copy = Some(Rebuild::rejected(&core.cluster, rejection)?);
                 return Err(rejection.error());
             }
             node.serve(&place, keeper).await?;
-            readiness::started(&node.core, &place, resumed, deadline).await?;
-            sweeper::after_start(&node.core).await;
+            readiness::started(
+                &core.cluster,
+                &core.host,
+                &core.disk,
+                &core.departed,
+                &core.options,
+                resumed,
+                deadline,
+            )
+            .await?;
+            sweeper::after_start(&core.service).await;
+            let founder = !resumed && place.founding.is_some();
+            let expected = core.options.bootstrap_expect.filter(|_| founder);
             let mut readiness = Readiness::new(
-                node.core.clone(),
+                core.cluster.clone(),
+                core.host.clone(),
                 node.handlers.0.clone(),
-                !resumed && place.founding.is_some(),
+                expected,
             );
-            readiness.wait(if resumed { None } else { Some(deadline) }).await?;
+            readiness.wait(&core.disk, &core.departed, (!resumed).then_some(deadline)).await?;
             node.tasks.spawn(readiness.run().boxed());
             Ok(())
         };
@@ -464,31 +456,40 @@ impl Ground {
             storage.clone(),
             self.seam.clone(),
             damage,
+            metadata.clone(),
         );
-        let core = Arc::new(Core {
+        let cluster = Arc::new(ClusterView {
+            id: place.cluster,
             node,
-            cluster: place.cluster,
             address: self.address.clone(),
-            config: self.config.clone(),
+            timers: self.config.timers.clone(),
             pool: self.pool.clone(),
-            storage,
-            space,
-            vitals: Mutex::default(),
-            sizes: Mutex::default(),
-            policy_confirmed: Mutex::default(),
-            poll_rate: Default::default(),
-            pinned: Default::default(),
-            scrubbed: Default::default(),
-            seam: self.seam.clone(),
-            expiry: Default::default(),
-            leases_expired: Default::default(),
-            elections_won: 0.into(),
-            stalled: AtomicBool::new(false),
-            stopping: AtomicBool::new(false),
-            departed: watch::Sender::new(None),
             metadata,
+            vitals: Mutex::default(),
+            policy_confirmed: Mutex::default(),
+        });
+        let disk = Arc::new(Disk { storage, space, stalled: AtomicBool::new(false) });
+        let (options, host) = (Arc::new(self.config.clone()), Arc::new(host));
+        let core = Arc::new(Core {
+            service: KvService {
+                options: options.clone(),
+                cluster: cluster.clone(),
+                host: host.clone(),
+                disk: disk.clone(),
+                outbox: Default::default(),
+                expiry: Default::default(),
+                leases_expired: Default::default(),
+                seam: self.seam.clone(),
+            },
+            options,
+            cluster,
             host,
-            outbox: Default::default(),
+            disk,
+            departed: watch::Sender::new(None),
+            poll_rate: Default::default(),
+            backups: Default::default(),
+            counters: Default::default(),
+            seam: self.seam.clone(),
         });
         Ok((core, keeper))
     }

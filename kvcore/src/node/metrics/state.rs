@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use prometheus::{Counter, Gauge, Opts, Registry, Result};
 
 use crate::node::admin::status;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Core};
 use crate::node::health::report;
+use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::raft::Group;
 
@@ -26,9 +27,13 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     };
     add(Opts::new("ready", "Whether the node is ready for traffic."), ready.into())?;
     let Some(core) = core else { return Ok(registry) };
-    registry.register(Box::new(core.storage.sync_seconds.clone()))?;
+    registry.register(Box::new(core.disk.storage.sync_seconds.clone()))?;
 
-    let (status, own, state) = (status::report(core).status, report::own(core), core.state());
+    let (status, own, state) = (
+        status::report(&core.cluster, &core.host, &core.disk).status,
+        report::own(&core.cluster, &core.host, &core.disk),
+        core.cluster.state(),
+    );
     let info = Opts::new("node_info", "The node's identity and version.");
     add(
         info.const_label("node", &status.node)
@@ -36,10 +41,12 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
             .const_label("version", &status.version),
         1,
     )?;
-    let (tls, connections) = (core.pool.security().tls.as_ref(), core.pool.connections());
+    let (tls, connections) =
+        (core.cluster.pool.security().tls.as_ref(), core.cluster.pool.connections());
     let (expiry, ca_expiry) = tls.map(|tls| tls.expiry()).unwrap_or_default();
     let count = |number: usize| Some(number as u64);
-    let reachable = core.reachable().iter().filter(|node| state.members.contains_key(node)).count();
+    let reachable =
+        core.cluster.reachable().iter().filter(|node| state.members.contains_key(node)).count();
     let replicas = core.host.replicas();
     let sum = |of: &dyn Fn(&Replica) -> u64| Some(replicas.iter().map(|replica| of(replica)).sum());
     let led = |of: &dyn Fn(&Replica) -> usize| {
@@ -50,39 +57,39 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("members", count(state.members.len()), "Members of the cluster."),
         ("members_reachable", count(reachable), "Members that this node is connected to, itself included."),
         ("feature_level", Some(state.level.into()), "The cluster's feature level."),
-        ("metadata_has_leader", Some(core.metadata.group().has_working_leader().into()), "Whether this node sees a metadata leader."),
+        ("metadata_has_leader", Some(core.cluster.metadata.group().has_working_leader().into()), "Whether this node sees a metadata leader."),
         ("partitions", Some(status.partitions.into()), "Partitions of the cluster."),
         ("partitions_unavailable", count(status.leaderless), "Partitions for which this node reaches no leader with a quorum."),
-        ("partitions_under_replicated", count(under_replicated(core)), "Partitions with fewer reachable replicas than they should have."),
+        ("partitions_under_replicated", count(under_replicated(&core.cluster)), "Partitions with fewer reachable replicas than they should have."),
         ("replicas", count(status.replicas), "Replicas on this node."),
         ("replicas_lagging", count(status.lagging), "Replicas of this node that are missing, stopped or behind."),
         ("replicas_corrupt", count(status.damaged), "Corrupt replicas of this node that await replacement."),
-        ("replica_lag_entries", Some(lag(core)), "The most log entries that a follower of a leader on this node lacks."),
+        ("replica_lag_entries", Some(lag(&core.host)), "The most log entries that a follower of a leader on this node lacks."),
         ("leaders", count(status.leaders), "Partitions that this node leads."),
-        ("leader_changes_total", Some(core.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
+        ("leader_changes_total", Some(core.counters.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
         ("moves", count(status.moves), "Replica moves in progress in the cluster."),
         ("splits", count(state.scale.splits.len()), "Partition splits in progress in the cluster."),
         ("transactions_prepared", count(core.host.replicas().iter().map(|replica| replica.prepared_transactions()).sum()), "Transactions that hold locks, summed over this node's replicas."),
-        ("transaction_lock_waits_total", Some(core.outbox.contended.load(Ordering::Relaxed)), "Times that a commit coordinated here waited for other transactions."),
-        ("transaction_recoveries_total", Some(core.outbox.recoveries.load(Ordering::Relaxed)), "Times that a leader here acted on a transaction that was unfinished for 250 ms."),
-        ("keys_expired_total", Some(core.expiry.deleted()), "Keys that leaders here have deleted because their TTL or lease was over."),
+        ("transaction_lock_waits_total", Some(core.service.outbox.contended.load(Ordering::Relaxed)), "Times that a commit coordinated here waited for other transactions."),
+        ("transaction_recoveries_total", Some(core.service.outbox.recoveries.load(Ordering::Relaxed)), "Times that a leader here acted on a transaction that was unfinished for 250 ms."),
+        ("keys_expired_total", Some(core.service.expiry.deleted()), "Keys that leaders here have deleted because their TTL or lease was over."),
         ("leases", led(&Replica::leases), "Leases in the partitions that this node leads."),
-        ("leases_expired_total", Some(core.leases_expired.load(Ordering::Relaxed)), "Leases that leaders here have ended because they were not renewed."),
+        ("leases_expired_total", Some(core.service.leases_expired.load(Ordering::Relaxed)), "Leases that leaders here have ended because they were not renewed."),
         ("lock_waiters", led(&Replica::lock_waiters), "Requests that wait here for a lock or an election."),
         ("watch_subscriptions", led(&|replica| replica.watch_counts().0), "Keys and prefixes whose changes are journaled, summed over the partitions that this node leads."),
         ("watch_polls", led(&|replica| replica.watch_counts().1), "Requests that wait here for changes. Each serves up to 256 watches."),
         ("watch_journal_bytes", sum(&|replica| replica.watch_counts().2), "Size of the history kept for watches in this node's replicas."),
-        ("backups_in_progress", count(core.pinned.len()), "Backups for which this node holds views."),
-        ("scrub_bytes_total", Some(core.scrubbed.bytes.load(Ordering::Relaxed)), "Bytes that the background scrub has checked."),
-        ("scrub_passes_total", Some(core.scrubbed.passes.load(Ordering::Relaxed)), "Passes of the scrub over all replicas of this node."),
-        ("scrub_errors_total", Some(core.scrubbed.errors.load(Ordering::Relaxed)), "Times that the scrub found a replica corrupt or unreadable."),
+        ("backups_in_progress", count(core.backups.len()), "Backups for which this node holds views."),
+        ("scrub_bytes_total", Some(core.counters.scrub_bytes.load(Ordering::Relaxed)), "Bytes that the background scrub has checked."),
+        ("scrub_passes_total", Some(core.counters.scrub_passes.load(Ordering::Relaxed)), "Passes of the scrub over all replicas of this node."),
+        ("scrub_errors_total", Some(core.counters.scrub_errors.load(Ordering::Relaxed)), "Times that the scrub found a replica corrupt or unreadable."),
         ("snapshot_received_bytes_total", Some(status.snapshot_bytes_received), "Bytes of snapshots received."),
         ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas; on disk, of what has been flushed."),
-        ("wal_bytes", core.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),
+        ("wal_bytes", core.disk.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),
         ("disk_free_bytes", own.room, "Free space for the data directory, without the reserve."),
         ("disk_full", Some(status.full.into()), "Whether the node refuses writes for lack of disk space."),
         ("disk_stalled", Some(own.stalled.into()), "Whether the disk has stopped completing log writes."),
-        ("memory_limit_bytes", Some(core.config.storage.memory_limit), "The memory_limit setting."),
+        ("memory_limit_bytes", Some(core.options.storage.memory_limit), "The memory_limit setting."),
         ("process_resident_memory_bytes", resident_memory(), "Resident memory of the process, the host program included."),
         ("connections", count(connections.0), "Open incoming connections."),
         ("plaintext_connections", count(connections.1), "Open incoming connections without TLS."),
@@ -97,8 +104,8 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
 }
 
 /// Unlike the status, this does not wait for an unreachable node to be declared dead.
-fn under_replicated(core: &Core) -> usize {
-    let (state, routable) = (core.state(), core.routable());
+fn under_replicated(cluster: &ClusterView) -> usize {
+    let (state, routable) = (cluster.state(), cluster.routable());
     let copies = state.table.iter().map(|(_, placed)| {
         placed.replicas.iter().filter(|replica| routable.contains(&replica.node)).count()
     });
@@ -106,8 +113,8 @@ fn under_replicated(core: &Core) -> usize {
     copies.filter(|copies| *copies < wanted).count()
 }
 
-fn lag(core: &Core) -> u64 {
-    core.groups_that(Group::leads).iter().map(Group::largest_lag).max().unwrap_or(0)
+fn lag(host: &Host) -> u64 {
+    host.groups_that(Group::leads).iter().map(Group::largest_lag).max().unwrap_or(0)
 }
 
 fn resident_memory() -> Option<u64> {

@@ -1,11 +1,11 @@
 //! Abandons moves whose new replica does not catch up. Such a move would block all other moves of its partition.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::metadata::Change;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
+use crate::node::host::Host;
 use crate::node::storage::space::Level;
 use crate::types::ReplicaId;
 
@@ -39,14 +39,14 @@ impl Progress {
 }
 
 /// Watches the moves of the partitions that are led here. Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
     let mut watched = BTreeMap::<ReplicaId, Progress>::new();
     loop {
         tokio::time::sleep(PERIOD).await;
-        let (state, mut before) = (core.state(), std::mem::take(&mut watched));
+        let (state, mut before) = (cluster.state(), std::mem::take(&mut watched));
         let limit = state.tuning.dead_node_timeout().clamp(SHORTEST, LONGEST);
         for (&partition, &step) in state.moves.iter().filter(|(_, step)| !step.lost) {
-            let (Some(target), Some(replica)) = (step.add, core.host.replica(partition)) else {
+            let (Some(target), Some(replica)) = (step.add, host.replica(partition)) else {
                 continue;
             };
             let group = replica.group();
@@ -54,16 +54,16 @@ pub(crate) async fn run(core: Arc<Core>) {
                 continue;
             }
             let mut progress = before.remove(&target.id).unwrap_or_default();
-            let staging = core.storage.staging();
+            let staging = disk.storage.staging();
             let sent = staging.sent(group.tag().group);
             // Waiting for this node, or behind other snapshots that the target receives, is not the target's fault.
             let incoming = state.moves.values().filter(|other| other.leads_to(target.node)).count();
             let limit = if incoming > 1 { limit * INSTALLING } else { limit };
-            if sent > 0 || (!staging.is_busy() && core.space.level() == Level::Plenty) {
+            if sent > 0 || (!staging.is_busy() && disk.space.level() == Level::Plenty) {
                 progress.sample(group.lag_of(target.id), sent);
             }
             if progress.stalled >= limit
-                && core.decide(&Change::AbortMove { partition, step }, PERIOD).await.is_ok()
+                && cluster.decide(&Change::AbortMove { partition, step }, PERIOD).await.is_ok()
             {
                 tracing::warn!(%partition, node = %target.node, "abandoned a move whose target does not catch up; check that node's disk and network");
             }

@@ -17,7 +17,8 @@ use tokio::time::Instant;
 
 use super::leader_backoff::LeaderBackoff;
 use crate::metadata::{Change, Move, State};
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
+use crate::node::host::Host;
 use crate::node::storage::space::Level;
 use crate::partition::Replica;
 use crate::placement;
@@ -46,8 +47,8 @@ const HANDOVERS: usize = 8;
 const SETTLE: Duration = Duration::from_secs(3);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let mut watch = core.metadata.watch();
+pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
+    let mut watch = cluster.metadata.watch();
     let mut moving = JoinSet::new();
     let mut busy = BTreeSet::new();
     let mut resting = BTreeMap::new();
@@ -62,26 +63,26 @@ pub(crate) async fn run(core: Arc<Core>) {
                 Err(_) => busy.clear(),
             }
         }
-        let state = core.state();
-        let led: Vec<_> = core.host.replicas().into_iter().filter(|r| r.group().leads()).collect();
+        let state = cluster.state();
+        let led: Vec<_> = host.replicas().into_iter().filter(|r| r.group().leads()).collect();
         for replica in &led {
             let partition = replica.partition();
             let step = state.moves.get(&partition).copied();
-            let Some(step) = step.or_else(|| repair(&core, replica, &mut odd)) else { continue };
+            let Some(step) = step.or_else(|| repair(cluster, replica, &mut odd)) else { continue };
             if busy.insert(partition) {
-                moving.spawn(carry_out(core.clone(), replica.clone(), step));
+                moving.spawn(carry_out(cluster.clone(), replica.clone(), step));
             }
         }
         backoff.update(
             |it| state.members.contains_key(it),
-            &core.reachable(),
-            &core.stalled_peers(),
+            &cluster.reachable(),
+            &cluster.stalled_peers(),
         );
-        if core.space.level() > Level::Plenty || core.is_stalled() {
-            hand_away(&core, &led, &mut resting).await;
-            hand_away_map(&core, &mut asked).await;
+        if disk.space.level() > Level::Plenty || disk.is_stalled() {
+            hand_away(cluster, &led, &mut resting).await;
+            hand_away_map(cluster, &mut asked).await;
         } else {
-            hand_over_preferred(&core, &led, &backoff, &mut resting).await;
+            hand_over_preferred(cluster, &led, &backoff, &mut resting).await;
         }
         drop(tokio::time::timeout(PERIOD, watch.changed()).await);
     }
@@ -89,12 +90,12 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// A step that moves nothing but makes the group's membership what the map says, if that is overdue.
 fn repair(
-    core: &Core,
+    cluster: &ClusterView,
     replica: &Replica,
     odd: &mut BTreeMap<PartitionId, Instant>,
 ) -> Option<Move> {
     let (partition, now) = (replica.partition(), replica.group().voters());
-    let destined = core.state().destined(partition);
+    let destined = cluster.state().destined(partition);
     let placed: BTreeSet<ReplicaId> = destined.iter().map(|replica| replica.id).collect();
     if now.voters == placed && now.learners.is_empty() && !now.joint {
         odd.remove(&partition);
@@ -104,9 +105,9 @@ fn repair(
     (since.elapsed() > SETTLE).then_some(Move { add: None, remove: None, lost: false })
 }
 
-async fn carry_out(core: Arc<Core>, replica: Arc<Replica>, step: Move) -> PartitionId {
+async fn carry_out(cluster: Arc<ClusterView>, replica: Arc<Replica>, step: Move) -> PartitionId {
     let partition = replica.partition();
-    let done = tokio::time::timeout(PATIENCE, advance(&core, &replica, step)).await;
+    let done = tokio::time::timeout(PATIENCE, advance(&cluster, &replica, step)).await;
     match done {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%partition, %error, "move is blocked; will retry"),
@@ -116,12 +117,12 @@ async fn carry_out(core: Arc<Core>, replica: Arc<Replica>, step: Move) -> Partit
 }
 
 /// Goes on with a move, as far as it goes now.
-async fn advance(core: &Core, replica: &Arc<Replica>, step: Move) -> Result<()> {
+async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> Result<()> {
     let (partition, group) = (replica.partition(), replica.group());
     let term = group.leads_in().ok_or_else(|| lost(replica))?;
-    release(core, replica, term).await?;
+    release(cluster, replica, term).await?;
     let under_way = Some(step).filter(|step| step.add.is_some() || step.remove.is_some());
-    let destined = core.state().destined(partition);
+    let destined = cluster.state().destined(partition);
     for coming in &destined {
         let now = group.voters();
         if now.voters.contains(&coming.id) {
@@ -130,13 +131,13 @@ async fn advance(core: &Core, replica: &Arc<Replica>, step: Move) -> Result<()> 
         if !now.learners.contains(&coming.id) {
             group.add_learner(coming.id, coming.node).await?;
         }
-        let over = || core.state().moves.get(&partition).copied() != under_way;
+        let over = || cluster.state().moves.get(&partition).copied() != under_way;
         until(replica, || group.follows_closely(coming.id) || over()).await?;
     }
     let voting: BTreeSet<ReplicaId> = destined.iter().map(|replica| replica.id).collect();
     check_majority(replica, &voting)?;
-    let asked = question(&core.state(), partition, under_way, destined, &group.voters());
-    core.decide(&asked, DECIDE).await?;
+    let asked = question(&cluster.state(), partition, under_way, destined, &group.voters());
+    cluster.decide(&asked, DECIDE).await?;
 
     let leaving = !voting.contains(&replica.id());
     let mut voters = voting.clone();
@@ -157,7 +158,7 @@ async fn advance(core: &Core, replica: &Arc<Replica>, step: Move) -> Result<()> 
     }
     if leaving {
         // The next leader finds the move as it is and does the rest.
-        let heir = heirs(core, slice::from_ref(replica)).await.0.remove(&partition);
+        let heir = heirs(cluster, slice::from_ref(replica)).await.0.remove(&partition);
         let heir = heir.ok_or_else(|| {
             Error::new(Kind::Unavailable, "no other replica is ready to lead")
                 .with("partition", partition)
@@ -170,7 +171,9 @@ async fn advance(core: &Core, replica: &Arc<Replica>, step: Move) -> Result<()> 
         return Ok(());
     }
     match under_way {
-        Some(step) => core.decide(&Change::CommitMove { partition, step }, DECIDE).await.map(drop),
+        Some(step) => {
+            cluster.decide(&Change::CommitMove { partition, step }, DECIDE).await.map(drop)
+        }
         None => Ok(()),
     }
 }
@@ -221,9 +224,9 @@ fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()>
 /// Says so if a leader before this one, or an earlier attempt, had a move bound and its group did not follow: then
 /// it may still be given up. That holds for good once an entry of this term is agreed on: it outlives all that
 /// earlier leaders have written and nobody agreed on, and nobody but this one can write anything in this term.
-async fn release(core: &Core, replica: &Replica, term: u64) -> Result<()> {
+async fn release(cluster: &ClusterView, replica: &Replica, term: u64) -> Result<()> {
     let (partition, group) = (replica.partition(), replica.group());
-    let state = core.state();
+    let state = cluster.state();
     let (Some(bound), Some(placed)) =
         (state.bound.get(&partition).copied(), state.table.assignment(partition))
     else {
@@ -236,7 +239,7 @@ async fn release(core: &Core, replica: &Replica, term: u64) -> Result<()> {
     let index = group.read_index().await?;
     group.applied(index, DECIDE).await?;
     if group.leads_in() == Some(term) && group.settled(&placed) {
-        core.decide(&Change::Release { partition, bound }, DECIDE).await?;
+        cluster.decide(&Change::Release { partition, bound }, DECIDE).await?;
     }
     Ok(())
 }
@@ -258,8 +261,11 @@ fn lost(replica: &Replica) -> Error {
 
 /// Who may take over each of these, where anybody may: a voter that stays, has room on its disk and nearly all
 /// of the log, and says itself that it can lead; the preferred one first. And whether some did not say.
-async fn heirs(core: &Core, led: &[Arc<Replica>]) -> (BTreeMap<PartitionId, ReplicaId>, bool) {
-    let (state, roomy) = (core.state(), core.roomy());
+async fn heirs(
+    cluster: &ClusterView,
+    led: &[Arc<Replica>],
+) -> (BTreeMap<PartitionId, ReplicaId>, bool) {
+    let (state, roomy) = (cluster.state(), cluster.roomy());
     let mut wanted = Vec::new();
     for replica in led {
         let (partition, group) = (replica.partition(), replica.group());
@@ -271,7 +277,7 @@ async fn heirs(core: &Core, led: &[Arc<Replica>]) -> (BTreeMap<PartitionId, Repl
         });
         wanted.extend(others.map(|other| (partition, other)));
     }
-    let Ready { able, silent } = ready(core, wanted.iter().map(|(_, other)| *other)).await;
+    let Ready { able, silent } = ready(cluster, wanted.iter().map(|(_, other)| *other)).await;
     // The preferred ones come last, and win.
     wanted.retain(|(_, other)| able.contains(&other.id));
     wanted.sort_by_key(|(partition, other)| {
@@ -292,14 +298,14 @@ struct Ready {
 /// Those of the replicas that can lead, as their nodes say now: what is known of them may be of before they were
 /// restarted, or of before they began to end. A leader that hands over to one that cannot take it would take no
 /// writes until somebody is elected.
-async fn ready(core: &Core, wanted: impl Iterator<Item = placement::Replica>) -> Ready {
+async fn ready(cluster: &ClusterView, wanted: impl Iterator<Item = placement::Replica>) -> Ready {
     let mut by_node = BTreeMap::<NodeId, Vec<u64>>::new();
     for heir in wanted {
         by_node.entry(heir.node).or_default().push(heir.id.0);
     }
     let asked = by_node.into_iter().map(|(node, heirs)| {
         let ping = message::Ping { heirs, ..message::Ping::default() };
-        core.pool.node(node).call(ping.into(), core.config.timers.for_network(READY))
+        cluster.pool.node(node).call(ping.into(), cluster.timers.for_network(READY))
     });
     let answers = futures::future::join_all(asked).await;
     let late = |answer: &Result<reply::Body>| {
@@ -315,14 +321,14 @@ async fn ready(core: &Core, wanted: impl Iterator<Item = placement::Replica>) ->
 
 /// Hands over everything that somebody with room can lead.
 async fn hand_away(
-    core: &Core,
+    cluster: &ClusterView,
     led: &[Arc<Replica>],
     resting: &mut BTreeMap<PartitionId, Instant>,
 ) {
     resting.retain(|_, since| since.elapsed() < REST);
     let led: Vec<_> =
         led.iter().filter(|replica| !resting.contains_key(&replica.partition())).cloned().collect();
-    let (heirs, _) = heirs(core, &led).await;
+    let (heirs, _) = heirs(cluster, &led).await;
     for replica in &led {
         let partition = replica.partition();
         let Some(heir) = heirs.get(&partition) else { continue };
@@ -334,12 +340,12 @@ async fn hand_away(
 }
 
 /// Hands over metadata, if it is led here: where its changes cannot be written out none would be decided soon.
-async fn hand_away_map(core: &Core, asked: &mut Option<Instant>) {
-    let group = core.metadata.group();
+async fn hand_away_map(cluster: &ClusterView, asked: &mut Option<Instant>) {
+    let group = cluster.metadata.group();
     if !group.leads() || asked.is_some_and(|since| since.elapsed() < REST) {
         return;
     }
-    let Some(heir) = heir_of_map(core).await else { return };
+    let Some(heir) = heir_of_map(cluster).await else { return };
     *asked = Some(Instant::now());
     if let Err(error) = group.hand_over(heir).await {
         tracing::debug!(%error, "metadata leadership transfer failed");
@@ -348,12 +354,12 @@ async fn hand_away_map(core: &Core, asked: &mut Option<Instant>) {
 
 /// Hands over some of the leaderships that the map prefers elsewhere.
 async fn hand_over_preferred(
-    core: &Core,
+    cluster: &ClusterView,
     led: &[Arc<Replica>],
     backoff: &LeaderBackoff,
     resting: &mut BTreeMap<PartitionId, Instant>,
 ) {
-    let (state, roomy) = (core.state(), core.roomy());
+    let (state, roomy) = (cluster.state(), cluster.roomy());
     resting.retain(|_, since| since.elapsed() < REST);
     let mut wanted = Vec::new();
     for replica in led {
@@ -362,8 +368,9 @@ async fn hand_over_preferred(
             continue;
         }
         let heir = state.table.assignment(partition).and_then(|assignment| {
-            let node =
-                assignment.preferred.filter(|node| *node != core.node && backoff.allows(*node))?;
+            let node = assignment
+                .preferred
+                .filter(|node| *node != cluster.node && backoff.allows(*node))?;
             assignment.replica_on(node)
         });
         let Some(heir) = heir else { continue };
@@ -377,7 +384,7 @@ async fn hand_over_preferred(
     if wanted.is_empty() {
         return;
     }
-    let Ready { able, .. } = ready(core, wanted.iter().map(|(_, heir)| *heir)).await;
+    let Ready { able, .. } = ready(cluster, wanted.iter().map(|(_, heir)| *heir)).await;
     for (replica, heir) in wanted {
         let partition = replica.partition();
         // One that is not ready is asked again later, too.
@@ -392,18 +399,18 @@ async fn hand_over_preferred(
 }
 
 /// Asks others to lead what is led here, metadata too, and waits a moment for them to do so.
-pub(crate) async fn hand_over_all(core: &Core) {
-    let deadline = Instant::now() + core.config.timers.for_network(HANDOVER);
-    let metadata = core.metadata.group();
+pub(crate) async fn hand_over_all(cluster: &ClusterView, host: &Host) {
+    let deadline = Instant::now() + cluster.timers.for_network(HANDOVER);
+    let metadata = cluster.metadata.group();
     let mut map = false;
     loop {
         let led: Vec<_> =
-            core.host.replicas().into_iter().filter(|replica| replica.group().leads()).collect();
-        let (heirs, silent) = heirs(core, &led).await;
+            host.replicas().into_iter().filter(|replica| replica.group().leads()).collect();
+        let (heirs, silent) = heirs(cluster, &led).await;
         let handed = led.iter().filter_map(|replica| {
             Some((replica.group().clone(), *heirs.get(&replica.partition())?))
         });
-        let of_map = if metadata.leads() { heir_of_map(core).await } else { None };
+        let of_map = if metadata.leads() { heir_of_map(cluster).await } else { None };
         map |= of_map.is_some();
         for (group, heir) in handed.chain(of_map.map(|heir| (metadata.clone(), heir))) {
             if let Err(error) = group.hand_over(heir).await {
@@ -411,7 +418,7 @@ pub(crate) async fn hand_over_all(core: &Core) {
             }
         }
         // Nobody else sees to it that the map is led again before this node is missed.
-        let led_on = !map || metadata.leader().is_some_and(|(_, node)| node != core.node);
+        let led_on = !map || metadata.leader().is_some_and(|(_, node)| node != cluster.node);
         // Who has not answered may do so the next time.
         if (heirs.is_empty() && !silent && led_on) || Instant::now() >= deadline {
             return;
@@ -422,8 +429,8 @@ pub(crate) async fn hand_over_all(core: &Core) {
 
 /// Who may take over metadata from this node: a voter with room on its disk and nearly all of the log, who says that
 /// it can.
-async fn heir_of_map(core: &Core) -> Option<ReplicaId> {
-    let (state, roomy, group) = (core.state(), core.roomy(), core.metadata.group());
+async fn heir_of_map(cluster: &ClusterView) -> Option<ReplicaId> {
+    let (state, roomy, group) = (cluster.state(), cluster.roomy(), cluster.metadata.group());
     let voters = group.voters().voters;
     let others = state.members.values().filter(|member| {
         roomy.contains(&member.node)
@@ -431,7 +438,7 @@ async fn heir_of_map(core: &Core) -> Option<ReplicaId> {
             && group.follows_closely(member.metadata)
     });
     let others = others.map(|one| placement::Replica { id: one.metadata, node: one.node });
-    ready(core, others).await.able.first().copied()
+    ready(cluster, others).await.able.first().copied()
 }
 
 #[cfg(test)]

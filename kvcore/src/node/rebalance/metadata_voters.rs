@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use itertools::Itertools;
 
 use crate::metadata::{Member, State};
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
 use crate::types::{Bug, ReplicaId, Result, planted};
 
 /// How many are to vote of so many that live and so many that are dead and vote still. All of up to three, five
@@ -67,9 +67,9 @@ fn candidates<'a>(state: &'a State, voting: &BTreeSet<ReplicaId>) -> (Vec<&'a Me
 }
 
 /// Takes one step towards a metadata group of the right members, where that is led.
-pub(crate) async fn tend(core: &Core) -> Result<()> {
-    let state = core.state();
-    let group = core.metadata.group();
+pub(crate) async fn tend(cluster: &ClusterView) -> Result<()> {
+    let state = cluster.state();
+    let group = cluster.metadata.group();
     let Some(term) = group.leads_in() else { return Ok(()) };
     let now = group.voters();
     for member in state.members.values() {
@@ -78,7 +78,7 @@ pub(crate) async fn tend(core: &Core) -> Result<()> {
         }
     }
     let mut voters = choose(&state, &now.voters);
-    let stalled = core.stalled_peers();
+    let stalled = cluster.stalled_peers();
     let able = |id: &ReplicaId| {
         group.follows_closely(*id)
             && !state.members.values().any(|it| it.metadata == *id && stalled.contains(&it.node))

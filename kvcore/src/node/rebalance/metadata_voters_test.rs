@@ -152,7 +152,7 @@ async fn a_cluster_decides_on_when_a_node_is_to_leave_while_another_is_down() {
     let founder = start(Vec::new()).await;
     let join = vec![founder.address().to_owned()];
     let mut nodes = vec![founder, start(join.clone()).await, start(join).await];
-    let metadata = |node: &Node| node.core.metadata.group();
+    let metadata = |node: &Node| node.core.cluster.metadata.group();
     let all_vote = |node: &Node| {
         let now = metadata(node).voters();
         now.voters.len() == 3 && !now.joint
@@ -160,7 +160,7 @@ async fn a_cluster_decides_on_when_a_node_is_to_leave_while_another_is_down() {
     eventually("all to vote", || nodes.iter().all(all_vote)).await;
     let partition = PartitionId(0);
     eventually("the partition to be everywhere", || {
-        let state = nodes[0].core.state();
+        let state = nodes[0].core.cluster.state();
         state.moves.is_empty() && nodes.iter().all(|n| state.hosted(partition, n.id()).is_some())
     })
     .await;
@@ -175,7 +175,7 @@ async fn a_cluster_decides_on_when_a_node_is_to_leave_while_another_is_down() {
     // Asked for without the checks that come first, as if the other one had died a moment later.
     let leaver = nodes[0].id();
     decide(&nodes, &Change::Leave { node: leaver }).await.unwrap();
-    let remove = nodes[0].core.state().hosted(partition, leaver);
+    let remove = nodes[0].core.cluster.state().hosted(partition, leaver);
     decide(&nodes, &Change::BeginMove { partition, add: None, remove }).await.unwrap();
     let begun = Instant::now();
     while begun.elapsed() < Duration::from_secs(2) {

@@ -6,7 +6,6 @@
 //! leaving members once they hold no replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,9 +14,10 @@ use super::capacity::Berths;
 use super::plan::{Proposal, arrives, deaths, decides, drops_needed_copy, propose};
 use super::{metadata_voters, skew, split_policy};
 use crate::metadata::{Change, State};
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
 use crate::node::health::report;
 use crate::node::health::report::{Size, sizes};
+use crate::node::host::Host;
 use crate::raft::blocking;
 use crate::types::{Epoch, NodeId, PartitionId, Result, level};
 
@@ -38,12 +38,12 @@ const SKEWED: u32 = 3;
 const REMINDER: Duration = Duration::from_secs(600);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let mut watch = core.metadata.watch();
+pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
+    let mut watch = cluster.metadata.watch();
     let mut rebalancer = Rebalancer::default();
     loop {
-        if core.metadata.group().leads() {
-            rebalancer.look(&core).await;
+        if cluster.metadata.group().leads() {
+            rebalancer.look(cluster, host, disk).await;
         } else {
             // Whoever leads next begins anew: what was seen here before may be long ago by then.
             rebalancer = Rebalancer::default();
@@ -77,54 +77,62 @@ struct Rebalancer {
 }
 
 impl Rebalancer {
-    async fn look(&mut self, core: &Core) {
-        let (state, serving, rooms) = (core.state(), core.serving(), rooms(core));
+    async fn look(&mut self, cluster: &ClusterView, host: &Host, disk: &Disk) {
+        let (state, serving, rooms) =
+            (cluster.state(), cluster.serving(), rooms(cluster, host, disk));
         let members = || state.members.keys().copied();
         note(
             &mut self.silent,
             members()
-                .filter(|node| !serving.contains(node) && !core.pool.node(*node).is_relayed())
+                .filter(|node| !serving.contains(node) && !cluster.pool.node(*node).is_relayed())
                 .collect(),
         );
         note(&mut self.full, members().filter(|node| rooms.get(node) == Some(&FULL)).collect());
-        if let Err(error) = metadata_voters::tend(core).await {
+        if let Err(error) = metadata_voters::tend(cluster).await {
             tracing::debug!(%error, "cannot update the metadata group's membership; will retry");
         }
-        if let Err(error) = self.mark(core).await {
+        if let Err(error) = self.mark(cluster).await {
             tracing::debug!(%error, "cannot mark a member as dead or alive");
         }
-        if let Err(error) = self.abort_hopeless(core).await {
+        if let Err(error) = self.abort_hopeless(cluster).await {
             tracing::debug!(%error, "cannot abort a move");
         }
-        if let Err(error) = remove_drained(core).await {
+        if let Err(error) = remove_drained(cluster).await {
             tracing::debug!(%error, "cannot remove a drained member");
         }
-        if let Err(error) = self.balance(core).await {
+        if let Err(error) = self.balance(cluster, host, disk).await {
             tracing::debug!(%error, "cannot schedule moves; will retry");
         }
         if state.level >= level::SCALING
-            && let Err(error) = self.split(core).await.and(self.even_out(core).await)
+            && let Err(error) =
+                self.split(cluster, host, disk).await.and(self.even_out(cluster, host, disk).await)
         {
             tracing::debug!(%error, "cannot schedule a split or an exchange; will retry");
         }
     }
 
     /// Begins the splits that are wanted and possible.
-    async fn split(&mut self, core: &Core) -> Result<()> {
-        let state = core.state();
+    async fn split(&mut self, cluster: &ClusterView, host: &Host, disk: &Disk) -> Result<()> {
+        let state = cluster.state();
         self.splitting
             .retain(|id, seen| state.table.layout.is_leaf(*id) && seen.elapsed() < BACKOFF);
         self.splitting.extend(state.scale.splits.keys().map(|id| (*id, Instant::now())));
         if !state.scaling().auto_split && state.scale.requested.is_empty() {
             return Ok(());
         }
-        let (sizes, vitals) = (self.sizes(core).await, report::vitals(core));
+        let (sizes, vitals) =
+            (self.sizes(cluster, host, disk).await, report::vitals(cluster, host, disk));
         for (partition, reason) in split_policy::wanted(&state, &sizes) {
-            match split_policy::obstacle(&core.state(), partition, sizes.get(&partition), &vitals) {
+            match split_policy::obstacle(
+                &cluster.state(),
+                partition,
+                sizes.get(&partition),
+                &vitals,
+            ) {
                 // Its last split was cancelled.
                 None if self.splitting.contains_key(&partition) => {}
                 None => {
-                    core.decide(&Change::BeginSplit { partition }, DECIDE).await?;
+                    cluster.decide(&Change::BeginSplit { partition }, DECIDE).await?;
                     tracing::info!(%partition, reason, "splitting a partition");
                 }
                 Some(it) if it.space && self.reminded.is_none_or(|at| at.elapsed() >= REMINDER) => {
@@ -138,8 +146,8 @@ impl Rebalancer {
     }
 
     /// Makes an exchange if bytes or request rates have been uneven for a while, and nothing else is to be done.
-    async fn even_out(&mut self, core: &Core) -> Result<()> {
-        let state = core.state();
+    async fn even_out(&mut self, cluster: &ClusterView, host: &Host, disk: &Disk) -> Result<()> {
+        let state = cluster.state();
         let calm = self.balanced == Some(state.epoch()) && state.scale.splits.is_empty();
         if !calm || state.tuning.paused || !self.silent.is_empty() || state.members.len() < 2 {
             self.skewed = [0; 2];
@@ -149,14 +157,15 @@ impl Rebalancer {
             return Ok(());
         }
         self.compared = Some(Instant::now());
-        let (sizes, vitals) = (self.sizes(core).await, report::vitals(core));
+        let (sizes, vitals) =
+            (self.sizes(cluster, host, disk).await, report::vitals(cluster, host, disk));
         let exchanges = blocking(move || Ok(skew::exchanges(&state, &sizes, &vitals))).await?;
         for (changes, skewed) in exchanges.iter().zip(&mut self.skewed) {
             *skewed = if changes.is_empty() { 0 } else { *skewed + 1 };
             if *skewed >= SKEWED {
                 tracing::info!(?changes, "evening out the load of the nodes");
                 for change in changes {
-                    core.decide(change, DECIDE).await?;
+                    cluster.decide(change, DECIDE).await?;
                 }
                 break;
             }
@@ -165,11 +174,11 @@ impl Rebalancer {
     }
 
     /// Takes members for dead that have been silent for too long, and for alive that are back.
-    async fn mark(&mut self, core: &Core) -> Result<()> {
-        let (state, serving) = (core.state(), core.serving());
+    async fn mark(&mut self, cluster: &ClusterView) -> Result<()> {
+        let (state, serving) = (cluster.state(), cluster.serving());
         for member in state.members.values() {
             if member.dead && serving.contains(&member.node) {
-                core.decide(&Change::Mark { node: member.node, dead: false }, DECIDE).await?;
+                cluster.decide(&Change::Mark { node: member.node, dead: false }, DECIDE).await?;
                 tracing::info!(node = %member.node, "a node marked dead is reachable again");
             }
         }
@@ -187,7 +196,7 @@ impl Rebalancer {
         }
         self.spared = spared;
         for node in dying {
-            core.decide(&Change::Mark { node, dead: true }, DECIDE).await?;
+            cluster.decide(&Change::Mark { node, dead: true }, DECIDE).await?;
             tracing::warn!(%node, "node marked dead; rebuilding its replicas on other nodes");
         }
         Ok(())
@@ -196,8 +205,8 @@ impl Rebalancer {
     /// Gives up the moves to nodes that have been gone or full for long, or are gone for ever, and those that would
     /// leave a partition with too few others: something else may be possible. Those that are bound are their groups'
     /// affair.
-    async fn abort_hopeless(&mut self, core: &Core) -> Result<()> {
-        let state = core.state();
+    async fn abort_hopeless(&mut self, cluster: &ClusterView) -> Result<()> {
+        let state = cluster.state();
         let long = |since: &Instant| since.elapsed() > ABORT;
         let there = |node: &NodeId| !self.silent.get(node).is_some_and(long);
         let there: BTreeSet<NodeId> = state.members.keys().copied().filter(there).collect();
@@ -213,7 +222,7 @@ impl Rebalancer {
                 decides(&state, partition, &there) && !arrives(&state, partition, None, &there);
             if hopeless || stuck {
                 self.targets.remove(&partition);
-                core.decide(&Change::AbortMove { partition, step }, DECIDE).await?;
+                cluster.decide(&Change::AbortMove { partition, step }, DECIDE).await?;
                 tracing::warn!(%partition, ?step, "aborted a move because its nodes are unreachable or out of disk space");
             }
         }
@@ -221,8 +230,8 @@ impl Rebalancer {
     }
 
     /// Decides the next moves and preferences.
-    async fn balance(&mut self, core: &Core) -> Result<()> {
-        let state = core.state();
+    async fn balance(&mut self, cluster: &ClusterView, host: &Host, disk: &Disk) -> Result<()> {
+        let state = cluster.state();
         if !state.founded() || self.balanced == Some(state.epoch()) {
             return Ok(());
         }
@@ -232,7 +241,7 @@ impl Rebalancer {
         if !proposal.steps.is_empty() {
             waiting = true;
             if !state.tuning.paused {
-                self.begin(core, &state, &proposal).await?;
+                self.begin(cluster, host, disk, &state, &proposal).await?;
             }
         }
         for ((partition, assignment), goal) in state.table.iter().zip(&proposal.goal.partitions) {
@@ -240,7 +249,7 @@ impl Rebalancer {
             let held = assignment.replica_on(node).is_some();
             let moving = state.moves.contains_key(&partition);
             if held && assignment.preferred != Some(node) && !moving {
-                core.decide(&Change::Prefer { partition, node }, DECIDE).await?;
+                cluster.decide(&Change::Prefer { partition, node }, DECIDE).await?;
                 waiting = true;
             }
         }
@@ -261,12 +270,24 @@ impl Rebalancer {
         }
     }
 
-    async fn begin(&mut self, core: &Core, state: &State, proposal: &Proposal) -> Result<()> {
-        let reachable = core.reachable();
-        let sizes = self.sizes(core).await.into_iter().map(|(id, size)| (id, size.bytes)).collect();
+    async fn begin(
+        &mut self,
+        cluster: &ClusterView,
+        host: &Host,
+        disk: &Disk,
+        state: &State,
+        proposal: &Proposal,
+    ) -> Result<()> {
+        let reachable = cluster.reachable();
+        let sizes = self
+            .sizes(cluster, host, disk)
+            .await
+            .into_iter()
+            .map(|(id, size)| (id, size.bytes))
+            .collect();
         // Like a full node, so that a missing replica goes elsewhere.
         self.abandoned.retain(|_, since| since.elapsed() < BACKOFF);
-        let mut rooms = rooms(core);
+        let mut rooms = rooms(cluster, host, disk);
         rooms.extend(self.abandoned.keys().map(|node| (*node, FULL)));
         let mut berths = Berths::new(state, &reachable, &rooms, sizes);
         let mut begun: BTreeSet<PartitionId> = state.moves.keys().copied().collect();
@@ -289,22 +310,27 @@ impl Rebalancer {
             let assignment = state.table.assignment(partition);
             let leaving = step.remove.and_then(|node| assignment?.replica_on(node));
             let remove = leaving.map(|replica| replica.id);
-            core.decide(&Change::BeginMove { partition, add, remove }, DECIDE).await?;
+            cluster.decide(&Change::BeginMove { partition, add, remove }, DECIDE).await?;
             begun.insert(partition);
         }
         Ok(())
     }
 
     /// How large each partition is, as of not long ago, as far as anybody knows.
-    async fn sizes(&mut self, core: &Core) -> BTreeMap<PartitionId, Size> {
-        let state = core.state();
+    async fn sizes(
+        &mut self,
+        cluster: &ClusterView,
+        host: &Host,
+        disk: &Disk,
+    ) -> BTreeMap<PartitionId, Size> {
+        let state = cluster.state();
         let fresh = self.sizes.take().filter(|(when, known)| {
             let complete = state.table.layout.leaves().all(|leaf| known.contains_key(&leaf));
             when.elapsed() < if complete { SIZES } else { PERIOD }
         });
         let fresh = match fresh {
             Some(fresh) => fresh,
-            None => (Instant::now(), sizes(core).await),
+            None => (Instant::now(), sizes(cluster, host, disk).await),
         };
         self.sizes.insert(fresh).1.clone()
     }
@@ -314,8 +340,8 @@ impl Rebalancer {
 const FULL: Option<u64> = Some(0);
 
 /// The room on the disks of the members that can be reached.
-fn rooms(core: &Core) -> BTreeMap<NodeId, Option<u64>> {
-    let known = report::vitals(core).into_iter();
+fn rooms(cluster: &ClusterView, host: &Host, disk: &Disk) -> BTreeMap<NodeId, Option<u64>> {
+    let known = report::vitals(cluster, host, disk).into_iter();
     known.map(|(node, vitals)| (node, if vitals.full { FULL } else { vitals.room })).collect()
 }
 
@@ -328,9 +354,9 @@ fn note(since: &mut BTreeMap<NodeId, Instant>, now: BTreeSet<NodeId>) {
 }
 
 /// Removes members that are on their way out and hold nothing any more.
-async fn remove_drained(core: &Core) -> Result<()> {
-    let state = core.state();
-    let now = core.metadata.group().voters();
+async fn remove_drained(cluster: &ClusterView) -> Result<()> {
+    let state = cluster.state();
+    let now = cluster.metadata.group().voters();
     for member in state.members.values().filter(|member| member.leaving) {
         let partitions = state.table.iter().map(|(partition, _)| partition);
         let holds = partitions.into_iter().any(|partition| {
@@ -339,7 +365,7 @@ async fn remove_drained(core: &Core) -> Result<()> {
         });
         let votes = now.joint || now.voters.contains(&member.metadata);
         if !holds && !votes {
-            core.decide(&Change::Remove { node: member.node }, DECIDE).await?;
+            cluster.decide(&Change::Remove { node: member.node }, DECIDE).await?;
             tracing::info!(node = %member.node, "a node has left");
         }
     }

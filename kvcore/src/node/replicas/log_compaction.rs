@@ -17,12 +17,12 @@
 //!   segments from being freed. So are entries that are no longer replicated, because a follower
 //!   that lacks them gets no snapshot until then.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
+use crate::node::host::Host;
 use crate::node::storage::space::{self, Level};
 use crate::raft::{Group, Weight, blocking};
 use crate::types::{NodeId, Result};
@@ -60,9 +60,9 @@ const POLL: Duration = Duration::from_millis(10);
 const INACTIVE: u64 = 2 * 1024 * 1024;
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let durable = core.storage.directory().is_some();
-    let budget = core.storage.config().log_entries(durable);
+pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
+    let durable = disk.storage.directory().is_some();
+    let budget = disk.storage.config().log_entries(durable);
     let (mut flushed, mut looked) = (Instant::now(), Instant::now());
     // The least that the logs have held since all that they hold was written out: what has come since is
     // all that writing out again could be good for.
@@ -70,42 +70,42 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut sample = (Instant::now(), 0);
     loop {
         tokio::time::sleep(PERIOD).await;
-        let full = core.space.level() > Level::Plenty;
+        let full = disk.space.level() > Level::Plenty;
         let budget = if full { LITTLE } else { budget };
-        let held = burden(core.storage.log_weight());
+        let held = burden(disk.storage.log_weight());
         written = written.min(held);
-        let needless = core.groups_that(Group::has_needless_entries);
+        let needless = host.groups_that(Group::has_needless_entries);
         if looked.elapsed() >= LOOK {
             // For the others as well, whose logs may be longer.
-            core.groups().iter().for_each(Group::look_for_common);
+            host.groups().iter().for_each(Group::look_for_common);
             if !full && held > budget / COMMON {
-                trim(&core, budget / COMMON / 2, What::Common).await;
+                trim(host, budget / COMMON / 2, What::Common).await;
             }
             looked = Instant::now();
         }
         for group in &needless {
-            shorten(&core, group, u64::MAX, What::Any).await;
+            shorten(host, group, u64::MAX, What::Any).await;
         }
-        if burden(core.storage.log_weight()) > budget {
-            trim(&core, budget / 2, What::Any).await;
+        if burden(disk.storage.log_weight()) > budget {
+            trim(host, budget / 2, What::Any).await;
         }
-        let held = burden(core.storage.log_weight());
+        let held = burden(disk.storage.log_weight());
         if !full && held > budget + budget / 4 {
-            for group in core.groups() {
+            for group in host.groups() {
                 group.outrun(group.weight().bytes / 2);
             }
         }
-        let mut due = held > written + unwritten(budget, core.node);
+        let mut due = held > written + unwritten(budget, cluster.node);
         if durable && !full && sample.0.elapsed() >= IDLE {
             if held.abs_diff(sample.1) < SMALL {
-                due |= shrink(&core, held).await && held > written + SMALL;
+                due |= shrink(host, disk, held).await && held > written + SMALL;
             }
             sample = (Instant::now(), held);
         }
         // Asked only when a flush may follow, because asking resets the answer.
-        due |= !full && flushed.elapsed() >= FLUSH && core.storage.engine().wants_flush();
+        due |= !full && flushed.elapsed() >= FLUSH && disk.storage.engine().wants_flush();
         if (due || !needless.is_empty()) && flushed.elapsed() >= FLUSH {
-            let engine = core.storage.engine();
+            let engine = disk.storage.engine();
             match tokio::task::spawn_blocking(move || engine.flush()).await {
                 Ok(Ok(())) => written = held,
                 Ok(Err(error)) => {
@@ -120,52 +120,52 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// Purges an idle log that is larger than the state. Returns whether it still is, so that a flush would help.
-async fn shrink(core: &Core, held: u64) -> bool {
-    let excessive = exceeds_state(core, held).await && !purge(core, PERIOD).await;
-    core.storage.shrink_log();
+async fn shrink(host: &Host, disk: &Disk, held: u64) -> bool {
+    let excessive = exceeds_state(disk, held).await && !purge(host, disk, PERIOD).await;
+    disk.storage.shrink_log();
     excessive
 }
 
 /// Shrinks the log and the reserve of a cluster's only node, which may never stay open long enough to become idle.
-pub(crate) async fn before_stop(core: &Core) -> Result<()> {
-    let held = burden(core.storage.log_weight());
-    let usable = core.storage.failure().is_none() && core.space.level() == Level::Plenty;
-    let alone = core.state().members.len() == 1;
-    if !(alone && usable && core.storage.directory().is_some() && held > SMALL) {
+pub(crate) async fn before_stop(cluster: &ClusterView, host: &Host, disk: &Disk) -> Result<()> {
+    let held = burden(disk.storage.log_weight());
+    let usable = disk.storage.failure().is_none() && disk.space.level() == Level::Plenty;
+    let alone = cluster.state().members.len() == 1;
+    if !(alone && usable && disk.storage.directory().is_some() && held > SMALL) {
         return Ok(());
     }
-    let engine = core.storage.engine();
+    let engine = disk.storage.engine();
     match tokio::time::timeout(FLUSH_TIMEOUT, blocking(move || engine.flush())).await {
         Ok(flushed) => flushed?,
         Err(_) => return Ok(()),
     }
-    core.groups().iter().for_each(Group::look_for_common);
-    if !(exceeds_state(core, held).await && purge(core, STOP_TIMEOUT).await) {
+    host.groups().iter().for_each(Group::look_for_common);
+    if !(exceeds_state(disk, held).await && purge(host, disk, STOP_TIMEOUT).await) {
         return Ok(());
     }
     let deadline = Instant::now() + STOP_TIMEOUT;
-    core.storage.shrink_log();
-    while core.storage.inactive_log_bytes() > INACTIVE && Instant::now() < deadline {
+    disk.storage.shrink_log();
+    while disk.storage.inactive_log_bytes() > INACTIVE && Instant::now() < deadline {
         tokio::time::sleep(POLL).await;
-        core.storage.shrink_log();
+        disk.storage.shrink_log();
     }
-    let storage = core.storage.clone();
+    let storage = disk.storage.clone();
     blocking(move || space::fit_reserve(&storage)).await
 }
 
-async fn exceeds_state(core: &Core, held: u64) -> bool {
-    let storage = core.storage.clone();
+async fn exceeds_state(disk: &Disk, held: u64) -> bool {
+    let storage = disk.storage.clone();
     held > SMALL && blocking(move || storage.state_bytes()).await.is_ok_and(|state| held > state)
 }
 
 /// Purges what all replicas have, which takes several rounds. Returns whether the log became small in time.
-async fn purge(core: &Core, timeout: Duration) -> bool {
+async fn purge(host: &Host, disk: &Disk, timeout: Duration) -> bool {
     let deadline = Instant::now() + timeout;
-    while burden(core.storage.log_weight()) > SMALL {
+    while burden(disk.storage.log_weight()) > SMALL {
         if Instant::now() >= deadline {
             return false;
         }
-        trim(core, 0, What::Common).await;
+        trim(host, 0, What::Common).await;
         tokio::time::sleep(POLL).await;
     }
     true
@@ -190,8 +190,8 @@ enum What {
 }
 
 /// Trims the logs so that those of all groups together keep that much, each as much as any other.
-async fn trim(core: &Core, keep: u64, what: What) {
-    let mut groups = core.groups();
+async fn trim(host: &Host, keep: u64, what: What) {
+    let mut groups = host.groups();
     let share = keep / groups.len() as u64;
     groups.retain(|group| burden(group.weight()) > share);
     groups.sort_by_key(|group| std::cmp::Reverse(burden(group.weight())));
@@ -200,11 +200,11 @@ async fn trim(core: &Core, keep: u64, what: What) {
         // Entries are dropped by their bytes; small ones weigh more than those.
         let part = u128::from(share) * u128::from(weight.bytes) / u128::from(burden(weight).max(1));
         let keep = u64::try_from(part).unwrap_or(u64::MAX);
-        shorten(core, &group, keep, what).await;
+        shorten(host, &group, keep, what).await;
     }
 }
 
-async fn shorten(core: &Core, group: &Group, keep: u64, what: What) {
+async fn shorten(host: &Host, group: &Group, keep: u64, what: What) {
     let trimmed = match what {
         What::Common => group.trim_common(keep).await,
         What::Any => group.trim(keep).await,
@@ -213,6 +213,6 @@ async fn shorten(core: &Core, group: &Group, keep: u64, what: What) {
         tracing::debug!(group = %group.tag().group, %error, "log compaction failed");
     }
     if group.damage().is_some() {
-        core.host.raise_alarm();
+        host.raise_alarm();
     }
 }

@@ -6,12 +6,12 @@
 //! support the request, the leader resumes normal operation.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
+use crate::node::host::Host;
 use crate::raft::Idle;
 use crate::rpc::convert;
 use crate::rpc::message::{self, reply};
@@ -24,25 +24,25 @@ const CALM: Duration = Duration::from_secs(3);
 type Calm = BTreeMap<GroupId, (Idle, Instant)>;
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let period = core.config.timers.election_max / 2;
+pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
+    let period = cluster.timers.election_max / 2;
     let (mut calm, mut next) = (Calm::new(), Instant::now());
     loop {
         if Instant::now() >= next {
             next = Instant::now() + period;
-            calm = ask(&core, &calm, period).await;
+            calm = ask(cluster, host, &calm, period).await;
         }
-        let due = wake_overdue(&core);
+        let due = wake_overdue(host);
         tokio::time::sleep_until(due.map_or(next, |due| due.min(next))).await;
     }
 }
 
 /// Asks the other nodes to agree on what is quiet of what is led here.
-async fn ask(core: &Core, before: &Calm, patience: Duration) -> Calm {
-    let (reachable, asked) = (core.reachable(), Instant::now());
+async fn ask(cluster: &ClusterView, host: &Host, before: &Calm, patience: Duration) -> Calm {
+    let (reachable, asked) = (cluster.reachable(), Instant::now());
     let (mut calm, mut quiet) = (Calm::new(), Vec::new());
     let mut questions = BTreeMap::<NodeId, message::Quiesce>::new();
-    for group in core.groups() {
+    for group in host.groups() {
         let id = group.tag().group;
         let Some(idle) = group.idle() else { continue };
         if !idle.others().iter().all(|(_, node)| reachable.contains(node)) {
@@ -63,7 +63,7 @@ async fn ask(core: &Core, before: &Calm, patience: Duration) -> Calm {
     }
     let answers = questions.into_iter().map(|(node, question)| {
         let all: Vec<u32> = question.groups.iter().map(|quiet| quiet.group).collect();
-        let answer = core.pool.node(node).call(question.into(), patience);
+        let answer = cluster.pool.node(node).call(question.into(), patience);
         async move {
             match answer.await {
                 Ok(reply::Body::Quiesced(answer)) => answer.awake,
@@ -86,9 +86,9 @@ async fn ask(core: &Core, before: &Calm, patience: Duration) -> Calm {
 }
 
 /// Agrees, or not, for the replicas here.
-pub(crate) fn answer(core: &Core, question: &message::Quiesce) -> message::Quiesced {
+pub(crate) fn answer(host: &Host, question: &message::Quiesce) -> message::Quiesced {
     let agrees = |quiet: &message::QuietGroup| {
-        let group = convert::group_id(quiet.group).ok().and_then(|id| core.group(id));
+        let group = convert::group_id(quiet.group).ok().and_then(|id| host.group(id));
         group.is_some_and(|group| group.tag().replica.0 == quiet.to && group.follow_quietly(quiet))
     };
     let awake = question.groups.iter().filter(|quiet| !agrees(quiet));
@@ -96,9 +96,9 @@ pub(crate) fn answer(core: &Core, question: &message::Quiesce) -> message::Quies
 }
 
 /// Has the clocks of those go on that have not heard of their leaders for too long. When the next one is due.
-fn wake_overdue(core: &Core) -> Option<Instant> {
+fn wake_overdue(host: &Host) -> Option<Instant> {
     let mut next = None;
-    for group in core.groups() {
+    for group in host.groups() {
         let Some(due) = group.waits_until() else { continue };
         if due <= Instant::now() {
             group.wake();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::node::context::Core;
+use crate::node::context::Disk;
 use crate::node::storage::space::Level;
 use crate::raft::blocking;
 
@@ -12,15 +12,15 @@ const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(disk: &Disk) {
     let (mut pause, running) = (FIRST_PAUSE, Arc::new(()));
-    while core.storage.directory().is_some() {
+    while disk.storage.directory().is_some() {
         tokio::time::sleep(pause).await;
-        if core.space.level() == Level::Plenty {
+        if disk.space.level() == Level::Plenty {
             pause = FIRST_PAUSE;
             continue;
         }
-        let (engine, running) = (core.storage.engine(), Arc::downgrade(&running));
+        let (engine, running) = (disk.storage.engine(), Arc::downgrade(&running));
         let attempt = blocking(move || {
             Ok((engine.reclaim(&|| running.strong_count() > 0), engine.failure()))
         });

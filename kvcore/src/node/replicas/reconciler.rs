@@ -12,7 +12,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::metadata::Change;
-use crate::node::context::{Core, Departure};
+use crate::node::context::{ClusterView, Departed, Departure, Disk};
+use crate::node::host::Host;
+use crate::node::pinned_views::PinnedViews;
 use crate::types::{Error, GroupId, Kind, Result};
 use crate::wal::Tag;
 
@@ -27,57 +29,63 @@ const DECIDE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs until it is dropped, or the node is a member no longer.
-pub(crate) async fn run(core: Arc<Core>) {
-    let mut watch = core.metadata.watch();
+pub(crate) async fn run(
+    cluster: &ClusterView,
+    host: &Arc<Host>,
+    disk: &Disk,
+    backups: &PinnedViews,
+    departed: &Departed,
+) {
+    let mut watch = cluster.metadata.watch();
     // What was left behind at the last start goes at once.
     let (mut cleared, mut sweep) = (false, Instant::now());
     let (mut troubles, mut next_request) = (Troubles::default(), Instant::now());
-    let mut departed = core.departed.subscribe();
+    let mut departure = departed.subscribe();
     loop {
-        if departed.borrow_and_update().is_some() {
-            core.host.stop().await;
-            core.metadata.stop().await;
+        if departure.borrow_and_update().is_some() {
+            host.stop().await;
+            cluster.metadata.stop().await;
             return;
         }
         let state = watch.borrow_and_update().clone();
         let mut trouble = None;
-        core.pinned.expire();
-        if let Some(failure) = core.storage.failure() {
+        backups.expire();
+        if let Some(failure) = disk.storage.failure() {
             troubles.tell(&failure, "disk failure; reopening storage");
-            trouble = reopen(&core).await.err();
+            trouble = reopen(cluster, host, disk, backups).await.err();
             if let Some(damage) = trouble.take_if(|error| error.kind() == Kind::Corruption) {
                 // It would be found again and again.
-                core.departed.send_replace(Some(Departure::Damaged(damage.to_string())));
+                departed.send_replace(Some(Departure::Damaged(damage.to_string())));
                 continue;
             }
             // Whatever was installed and is lost is installed again, by its mark, before marks go.
             sweep = Instant::now() + SWEEP;
         }
-        if core.storage.failure().is_none() {
-            let revived = revive_metadata(&core).await.err();
+        if disk.storage.failure().is_none() {
+            let revived = revive_metadata(cluster, disk).await.err();
             if let Some(damage) = revived.as_ref().filter(|error| error.kind() == Kind::Corruption)
             {
                 // Without the map the node is nothing, and others are to do without it.
-                core.departed.send_replace(Some(Departure::Damaged(damage.to_string())));
+                departed.send_replace(Some(Departure::Damaged(damage.to_string())));
                 continue;
             }
             trouble = trouble.or(revived);
             if state.founded() {
-                let due = !cleared || core.storage.staging().unsettled();
+                let due = !cleared || disk.storage.staging().unsettled();
                 if due && Instant::now() >= sweep {
                     sweep = Instant::now() + SWEEP;
-                    let left = core.host.clear(&state).await.err();
+                    let left = host.clear(&state).await.err();
                     cleared = left.is_none();
                     trouble = trouble.or(left);
                 }
-                let unsettled = core.host.reconcile(&state).await.err();
+                let unsettled = host.reconcile(&state).await.err();
                 // Something may have been left behind.
-                cleared &= unsettled.is_none() && !core.host.left_something();
+                cleared &= unsettled.is_none() && !host.left_something();
                 trouble = trouble.or(unsettled);
             }
         }
         // A refusal is a metadata entry too, and so would wake this loop at once.
-        if Instant::now() >= next_request && !replace_damaged(&core).await {
+        if Instant::now() >= next_request && !replace_damaged(cluster, host).await {
             next_request = Instant::now() + PERIOD;
         }
         match trouble {
@@ -90,8 +98,8 @@ pub(crate) async fn run(core: Arc<Core>) {
         tokio::select! {
             // The watch ends with the node.
             _ = watch.changed() => {}
-            _ = departed.changed() => {}
-            () = core.host.alarm() => {}
+            _ = departure.changed() => {}
+            () = host.alarm() => {}
             () = tokio::time::sleep(PERIOD) => {}
         }
     }
@@ -127,38 +135,43 @@ impl Troubles {
 }
 
 /// Stops everything that uses the disk and opens it anew.
-async fn reopen(core: &Arc<Core>) -> Result<()> {
-    core.host.stop().await;
-    core.metadata.stop().await;
-    core.pinned.clear();
-    let inner = core.clone();
+async fn reopen(
+    cluster: &ClusterView,
+    host: &Arc<Host>,
+    disk: &Disk,
+    backups: &PinnedViews,
+) -> Result<()> {
+    host.stop().await;
+    cluster.metadata.stop().await;
+    backups.clear();
+    let (host, storage) = (host.clone(), disk.storage.clone());
     let reopened = tokio::task::spawn_blocking(move || {
-        let damaged = inner.host.damage();
-        inner.storage.reopen(|group, replica, error| damaged.salvaged(group, replica, error))
+        let damaged = host.damage();
+        storage.reopen(|group, replica, error| damaged.salvaged(group, replica, error))
     });
     reopened
         .await
         .map_err(|error| Error::internal("opening storage was interrupted").because(error))?
 }
 
-async fn revive_metadata(core: &Core) -> Result<()> {
-    let group = core.metadata.group();
+async fn revive_metadata(cluster: &ClusterView, disk: &Disk) -> Result<()> {
+    let group = cluster.metadata.group();
     if group.health().running && group.damage().is_none() && group.unreadable().is_none() {
         return Ok(());
     }
     let tag = Tag { group: GroupId::Metadata, replica: group.tag().replica };
-    core.metadata.revive(core.storage.log(tag)?).await
+    cluster.metadata.revive(disk.storage.log(tag)?).await
 }
 
 /// Asks for another replica in the place of each that is damaged. False if a request failed.
-async fn replace_damaged(core: &Core) -> bool {
-    let state = core.state();
-    let all = core.host.damage().all();
+async fn replace_damaged(cluster: &ClusterView, host: &Host) -> bool {
+    let state = cluster.state();
+    let all = host.damage().all();
     let here = all
         .iter()
-        .filter(|(partition, replica)| state.hosted(**partition, core.node) == Some(**replica));
+        .filter(|(partition, replica)| state.hosted(**partition, cluster.node) == Some(**replica));
     let asked = here.map(async |(&partition, &replica)| {
-        let decided = core.decide(&Change::Replace { partition, replica }, DECIDE).await;
+        let decided = cluster.decide(&Change::Replace { partition, replica }, DECIDE).await;
         match &decided {
             Ok(_) => tracing::info!(%partition, %replica, "requested a replacement for the corrupt replica"),
             Err(error) if error.kind() == Kind::InvalidArgument => {

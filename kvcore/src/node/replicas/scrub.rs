@@ -1,14 +1,15 @@
 //! Reads the state of every replica here at a limited rate, so that checksums are verified for data that nobody reads.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::engine::{BULK_BYTES, Measure, keys};
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Counters, Disk};
+use crate::node::host::Host;
 use crate::partition::Replica;
+use crate::types::config::NodeOptions;
 use crate::types::rate_limit::transfer_time;
-use crate::types::{Error, Kind, PartitionId, Result};
+use crate::types::{Error, Kind, PartitionId, Result, Seam};
 
 /// The longest wait for the first pass. A process that is restarted daily must get its passes too.
 const FIRST_PASS: Duration = Duration::from_secs(600);
@@ -16,35 +17,48 @@ const FIRST_PASS: Duration = Duration::from_secs(600);
 const PAGE: Measure = Measure { items: 32 * 1024, bytes: BULK_BYTES, whole: usize::MAX, head: 0 };
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let config = &core.config.scrub;
-    if config.rate == 0 || core.storage.directory().is_none() {
+pub(crate) async fn run(
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+    counters: &Counters,
+    options: &NodeOptions,
+    seam: &Seam,
+) {
+    let config = &options.scrub;
+    if config.rate == 0 || disk.storage.directory().is_none() {
         return;
     }
     tokio::time::sleep(config.interval.min(FIRST_PASS)).await;
     loop {
         // A random start, so that interrupted passes still cover all partitions in time.
-        let mut partitions = Vec::from_iter(core.state().table.layout.leaves());
-        let first = core.seam.entropy.next_u64() as usize % partitions.len().max(1);
+        let mut partitions = Vec::from_iter(cluster.state().table.layout.leaves());
+        let first = seam.entropy.next_u64() as usize % partitions.len().max(1);
         partitions.rotate_left(first);
         for partition in partitions {
-            if let Err(error) = scrub(&core, partition).await {
-                report(&core, partition, &error);
+            if let Err(error) = scrub(host, disk, counters, options, partition).await {
+                report(cluster, host, counters, partition, &error);
             }
         }
-        core.scrubbed.passes.fetch_add(1, Ordering::Relaxed);
+        counters.scrub_passes.fetch_add(1, Ordering::Relaxed);
         tokio::time::sleep(config.interval).await;
     }
 }
 
-async fn scrub(core: &Core, partition: PartitionId) -> Result<()> {
-    let Some(tag) = core.host.replica(partition).map(|replica| replica.group().tag()) else {
+async fn scrub(
+    host: &Host,
+    disk: &Disk,
+    counters: &Counters,
+    options: &NodeOptions,
+    partition: PartitionId,
+) -> Result<()> {
+    let Some(tag) = host.replica(partition).map(|replica| replica.group().tag()) else {
         return Ok(());
     };
     for (family, mut range) in keys::stored(tag.group) {
         // Neither the replica nor a view is held between steps.
-        while core.host.replica(partition).is_some_and(|replica| replica.id() == tag.replica) {
-            let (engine, rest) = (core.storage.engine(), range.clone());
+        while host.replica(partition).is_some_and(|replica| replica.id() == tag.replica) {
+            let (engine, rest) = (disk.storage.engine(), range.clone());
             let read = move || {
                 let page = engine.stored_view()?.page(family, rest, false, PAGE)?;
                 let bytes: usize = page.items.iter().map(|item| item.key.len() + item.length).sum();
@@ -56,9 +70,9 @@ async fn scrub(core: &Core, partition: PartitionId) -> Result<()> {
                         .map(|last| [&last.key[..], &[0]].concat()),
                 ))
             };
-            let (bytes, next) = core.host.reads.scans.read(read).await?;
-            core.scrubbed.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-            tokio::time::sleep(transfer_time(bytes as u64, core.config.scrub.rate)).await;
+            let (bytes, next) = host.reads.scans.read(read).await?;
+            counters.scrub_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            tokio::time::sleep(transfer_time(bytes as u64, options.scrub.rate)).await;
             let Some(next) = next else { break };
             range.start = next;
         }
@@ -67,24 +81,30 @@ async fn scrub(core: &Core, partition: PartitionId) -> Result<()> {
 }
 
 /// Acts on an error that a background read has met.
-pub(super) fn report(core: &Core, partition: PartitionId, error: &Error) {
-    let Some(replica) = core.host.replica(partition) else { return };
+pub(super) fn report(
+    cluster: &ClusterView,
+    host: &Host,
+    counters: &Counters,
+    partition: PartitionId,
+    error: &Error,
+) {
+    let Some(replica) = host.replica(partition) else { return };
     if error.kind() != Kind::Corruption && !error.is_unreadable() {
         return tracing::debug!(%partition, %error, "the scrub skipped a replica");
     }
-    core.scrubbed.errors.fetch_add(1, Ordering::Relaxed);
-    if is_replaceable(core, &replica) {
+    counters.scrub_errors.fetch_add(1, Ordering::Relaxed);
+    if is_replaceable(cluster, &replica) {
         tracing::error!(%partition, %error, "the scrub found corruption; the replica will be replaced");
         replica.group().found_damaged(error);
-        core.host.raise_alarm();
+        host.raise_alarm();
     } else {
         // Stopping it would make the readable keys unavailable too.
         tracing::error!(%partition, %error, "the scrub found corruption, and no quorum of other replicas can replace this one; see docs/recovery.md");
     }
 }
 
-fn is_replaceable(core: &Core, replica: &Replica) -> bool {
-    let (state, serving, partition) = (core.state(), core.serving(), replica.partition());
+fn is_replaceable(cluster: &ClusterView, replica: &Replica) -> bool {
+    let (state, serving, partition) = (cluster.state(), cluster.serving(), replica.partition());
     let placed = state.destined(partition);
     let others =
         placed.iter().filter(|other| other.id != replica.id() && serving.contains(&other.node));

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use crate::engine::{Background, Batch, erasure, keys};
 use crate::metadata::State;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Counters, Disk};
+use crate::node::host::Host;
 use crate::node::storage::space::Level;
 use crate::partition::{Copied, Replica};
 use crate::raft::{Hold, blocking, offline};
@@ -30,7 +31,9 @@ const ERASE: Duration = Duration::from_secs(30);
 
 /// The copy for one split.
 struct Job<'a> {
-    core: &'a Core,
+    cluster: &'a ClusterView,
+    host: &'a Host,
+    disk: &'a Disk,
     /// The metadata at some time during the split.
     state: &'a State,
     parent: PartitionId,
@@ -39,12 +42,20 @@ struct Job<'a> {
 }
 
 /// Returns when the children can be started.
-pub(super) async fn run(core: &Core, state: &State, parent: PartitionId, split: ReplicaId) {
+pub(super) async fn run(
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+    counters: &Counters,
+    state: &State,
+    parent: PartitionId,
+    split: ReplicaId,
+) {
     let children = state.table.layout.children(parent).map(|child| Tag {
         group: GroupId::Partition(child),
-        replica: state.hosted(child, core.node).unwrap_or_default(),
+        replica: state.hosted(child, cluster.node).unwrap_or_default(),
     });
-    let (job, mut failures) = (Job { core, state, parent, split, children }, 0);
+    let (job, mut failures) = (Job { cluster, host, disk, state, parent, split, children }, 0);
     loop {
         match job.attempt().await {
             Ok(true) => break,
@@ -56,7 +67,7 @@ pub(super) async fn run(core: &Core, state: &State, parent: PartitionId, split: 
                     tracing::warn!(partition = %parent, %error, "cannot copy the partition for its split");
                 }
                 if error.kind() == Kind::Corruption {
-                    super::scrub::report(core, parent, &error);
+                    super::scrub::report(cluster, host, counters, parent, &error);
                 }
                 job.note(|it| (it.ready, it.failed) = (false, lasting || failures >= FAILURES));
                 tokio::time::sleep(RETRY).await;
@@ -64,18 +75,18 @@ pub(super) async fn run(core: &Core, state: &State, parent: PartitionId, split: 
         }
     }
     job.note(|it| (it.ready, it.built, it.failed) = (true, true, false));
-    core.host.raise_alarm();
+    host.raise_alarm();
 }
 
 impl Job<'_> {
     fn note(&self, change: impl FnOnce(&mut SplitProgress)) {
         let new = SplitProgress { split: self.split.0, ..SplitProgress::default() };
-        change(self.core.host.splits.lock().entry(self.split).or_insert(new));
+        change(self.host.splits.lock().entry(self.split).or_insert(new));
     }
 
     /// False if the parent does not run here now.
     async fn attempt(&self) -> Result<bool> {
-        let (storage, children) = (self.core.storage.clone(), self.children);
+        let (storage, children) = (self.disk.storage.clone(), self.children);
         if storage.failure().is_some() {
             return Ok(false);
         }
@@ -91,7 +102,7 @@ impl Job<'_> {
         if logs.iter().any(|log| log.has_history()) || blocking(owned).await? {
             return Ok(true);
         }
-        let Some(parent) = self.core.host.replica(self.parent) else { return Ok(false) };
+        let Some(parent) = self.host.replica(self.parent) else { return Ok(false) };
         // By these logs the copy is found and deleted if the split is cancelled.
         for (child, log) in children.iter().zip(&logs) {
             offline::create_log(*child, log.clone()).await?;
@@ -106,7 +117,7 @@ impl Job<'_> {
     }
 
     async fn erase(&self, holds: [Hold; 2]) -> Result<()> {
-        let engine = self.core.storage.engine();
+        let engine = self.disk.storage.engine();
         let ranges = self.children.map(|child| keys::stored(child.group)).concat();
         blocking(move || {
             let _holds = holds;
@@ -117,23 +128,26 @@ impl Job<'_> {
     }
 
     async fn flush(&self) -> Result<()> {
-        let engine = self.core.storage.engine();
+        let engine = self.disk.storage.engine();
         blocking(move || engine.flush()).await
     }
 
     /// Copies until the parent is sealed and the children are complete.
     async fn copy(&self, parent: &Arc<Replica>, holds: &[Hold; 2]) -> Result<()> {
-        let (core, mut flushed, mut background) = (self.core, false, Background::default());
+        let Job { cluster, host, disk, .. } = *self;
+        let (mut flushed, mut background) = (false, Background::default());
         let mut copier = parent.copier(self.state.table.layout.clone());
         self.note(|it| it.copied_bytes = 0);
         loop {
-            if core.space.level() > Level::Plenty && !parent.is_sealed() {
+            if disk.space.level() > Level::Plenty && !parent.is_sealed() {
                 return Err(Error::new(Kind::StorageFull, "the disk is full; free disk space"));
             }
             let sealed = parent.is_sealed();
             let limit = match sealed {
                 true => usize::MAX,
-                false => STEP_BYTES.max((core.move_rate() / STEPS_PER_SECOND) as usize),
+                false => {
+                    STEP_BYTES.max((disk.move_rate(&cluster.state()) / STEPS_PER_SECOND) as usize)
+                }
             };
             let (group, holds) = (parent.group().clone(), holds.clone());
             let step = blocking(move || {
@@ -151,7 +165,7 @@ impl Job<'_> {
             let Copied { mut batch, bytes, paced_bytes, caught_up, complete, .. } = step.0;
             (copier, background) = (step.1, step.2);
             // A replica is erased only after it has been stopped.
-            if !core.host.replica(self.parent).is_some_and(|now| Arc::ptr_eq(&now, parent)) {
+            if !host.replica(self.parent).is_some_and(|now| Arc::ptr_eq(&now, parent)) {
                 return Err(Error::new(Kind::Unavailable, "the replica was stopped"));
             }
             if complete {
@@ -169,7 +183,7 @@ impl Job<'_> {
             self.note(|it| {
                 (it.copied_bytes, it.ready) = (it.copied_bytes + bytes as u64, caught_up)
             });
-            let paced = transfer_time(paced_bytes as u64, core.move_rate());
+            let paced = transfer_time(paced_bytes as u64, disk.move_rate(&cluster.state()));
             drop(tokio::time::timeout(if caught_up { STEP } else { paced }, parent.sealed()).await);
         }
     }
@@ -184,7 +198,7 @@ impl Job<'_> {
 
     async fn write(&self, batch: &Batch) -> Result<()> {
         loop {
-            match self.core.storage.engine().write(batch) {
+            match self.disk.storage.engine().write(batch) {
                 Err(error) if error.kind() == Kind::Overloaded => tokio::time::sleep(STEP).await,
                 written => return written,
             }

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use super::split_copy;
 use crate::metadata::{Change, SplitStep, State};
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Counters, Disk};
+use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::rpc::message::{self, SplitProgress};
 use crate::types::{Kind, PartitionId, ReplicaId, Result};
@@ -31,15 +32,15 @@ const DECIDE: Duration = Duration::from_secs(2);
 const STALL: Duration = Duration::from_secs(15);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
-    let mut watch = core.metadata.watch();
+pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk, counters: &Counters) {
+    let mut watch = cluster.metadata.watch();
     let (mut jobs, mut running) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         let state = watch.borrow_and_update().clone();
         for (&parent, split) in &state.scale.splits {
-            if state.hosted(parent, core.node).is_some() && running.insert(split.id) {
-                let job = Job { core: &core, state: state.clone(), parent, split: split.id };
-                jobs.push(job.run().boxed());
+            if state.hosted(parent, cluster.node).is_some() && running.insert(split.id) {
+                let job = Job { cluster, host, state: state.clone(), parent, split: split.id };
+                jobs.push(job.run(disk, counters).boxed());
             }
         }
         tokio::select! {
@@ -52,19 +53,20 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// The progress of this node's splits, for a ping.
-pub(crate) fn progress(core: &Core) -> Vec<SplitProgress> {
-    let state = core.state();
+pub(crate) fn progress(cluster: &ClusterView, host: &Host) -> Vec<SplitProgress> {
+    let state = cluster.state();
     let splits = state.scale.splits.iter().map(|(parent, split)| {
         let children = state.table.layout.children(*parent);
-        let started = children.iter().all(|child| core.host.replica(*child).is_some());
-        SplitProgress { started, ..core.host.split_progress(split.id) }
+        let started = children.iter().all(|child| host.replica(*child).is_some());
+        SplitProgress { started, ..host.split_progress(split.id) }
     });
     splits.filter(|progress| progress.split != 0).collect()
 }
 
 /// One split on this node.
 struct Job<'a> {
-    core: &'a Core,
+    cluster: &'a ClusterView,
+    host: &'a Host,
     /// The metadata at some time during the split, in which its placement does not change.
     state: Arc<State>,
     parent: PartitionId,
@@ -73,13 +75,13 @@ struct Job<'a> {
 
 impl Job<'_> {
     /// Returns the split's id when it has ended.
-    async fn run(self) -> ReplicaId {
-        let Job { core, parent, split, .. } = self;
-        let mut watch = core.metadata.watch();
+    async fn run(self, disk: &Disk, counters: &Counters) -> ReplicaId {
+        let Job { cluster, host, parent, split, .. } = self;
+        let mut watch = cluster.metadata.watch();
         let ended =
             watch.wait_for(|now| now.scale.splits.get(&parent).is_none_or(|it| it.id != split));
         let build = async {
-            split_copy::run(core, &self.state, parent, split).await;
+            split_copy::run(cluster, host, disk, counters, &self.state, parent, split).await;
             drop(tokio::time::timeout(ELECTION, self.elect()).await);
             self.finish().await;
         };
@@ -89,19 +91,20 @@ impl Job<'_> {
             () = ended.map(drop) => {}
             () = work.then(|_| std::future::pending()) => {}
         }
-        core.host.end_split(split);
+        host.end_split(split);
         split
     }
 
     /// The progress on each of the parent's nodes; `None` for one that does not answer.
     fn survey(&self) -> FuturesUnordered<impl Future<Output = Option<SplitProgress>>> {
-        let (core, split) = (self.core, self.split.0);
+        let (cluster, host, split) = (self.cluster, self.host, self.split.0);
         let ask = move |node| async move {
-            let all = match node == core.node {
-                true => progress(core),
+            let all = match node == cluster.node {
+                true => progress(cluster, host),
                 false => {
-                    let timeout = core.config.timers.for_network(ASK);
-                    let pong = core.pool.node(node).call(message::Ping::default().into(), timeout);
+                    let timeout = cluster.timers.for_network(ASK);
+                    let pong =
+                        cluster.pool.node(node).call(message::Ping::default().into(), timeout);
                     message::Pong::try_from(pong.await.ok()?).ok()?.splits
                 }
             };
@@ -112,14 +115,14 @@ impl Job<'_> {
 
     async fn record(&self, step: SplitStep) -> Result<()> {
         let change = Change::AdvanceSplit { partition: self.parent, split: self.split, step };
-        self.core.decide(&change, DECIDE).await.map(drop)
+        self.cluster.decide(&change, DECIDE).await.map(drop)
     }
 
     /// Has the parent's log decide, and records the decision.
     async fn decide(&self) {
         let (mut progressed, mut copied) = (Instant::now(), 0);
-        while self.core.state().scale.splits.get(&self.parent).is_some_and(|it| !it.sealed) {
-            let Some(parent) = self.core.host.replica(self.parent) else {
+        while self.cluster.state().scale.splits.get(&self.parent).is_some_and(|it| !it.sealed) {
+            let Some(parent) = self.host.replica(self.parent) else {
                 tokio::time::sleep(PERIOD).await;
                 continue;
             };
@@ -158,7 +161,7 @@ impl Job<'_> {
         if !stalled && all.iter().flatten().all(|it| !it.failed) {
             // The children serve only after the metadata has recorded the seal.
             let ready = all.iter().all(|it| it.is_some_and(|it| it.ready))
-                && self.core.metadata.group().has_working_leader();
+                && self.cluster.metadata.group().has_working_leader();
             match ready {
                 false => return Ok(()),
                 true => match parent.seal(self.split).await {
@@ -176,13 +179,13 @@ impl Job<'_> {
 
     fn children(&self) -> Option<[Arc<Replica>; 2]> {
         let [lower, upper] = self.state.table.layout.children(self.parent);
-        Some([self.core.host.replica(lower)?, self.core.host.replica(upper)?])
+        Some([self.host.replica(lower)?, self.host.replica(upper)?])
     }
 
     /// On the parent's leader: has the children elect their replicas here, as soon as a quorum runs.
     async fn elect(&self) {
         let nodes = self.state.destined(self.parent).len();
-        let leads = || self.core.host.replica(self.parent).is_some_and(|it| it.group().leads());
+        let leads = || self.host.replica(self.parent).is_some_and(|it| it.group().leads());
         let mut pause = PERIOD / 2;
         while nodes > 1 && leads() {
             let started =

@@ -6,7 +6,7 @@
 use crate::client::behind;
 use crate::metadata::{Rights, State};
 use crate::node::admin::access;
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
 use crate::rpc::convert;
 use crate::rpc::message::Commit;
 use crate::rpc::message::request::Body;
@@ -16,7 +16,11 @@ use crate::types::transaction::Access;
 use crate::types::{Error, Kind, Result};
 
 /// Checks a request, and moves it into its user's own retry session.
-pub(super) fn authorize(core: &Core, principal: &Principal, request: &mut Body) -> Result<()> {
+pub(super) fn authorize(
+    cluster: &ClusterView,
+    principal: &Principal,
+    request: &mut Body,
+) -> Result<()> {
     if principal.may_be_node() {
         return Ok(());
     }
@@ -24,9 +28,9 @@ pub(super) fn authorize(core: &Core, principal: &Principal, request: &mut Body) 
     match principal {
         Principal::Anonymous => {}
         Principal::User(name) if **name == *ROOT_USER => {}
-        _ => access::check_current(core)?,
+        _ => access::check_current(cluster)?,
     }
-    let state = core.state();
+    let state = cluster.state();
     let rights = state.policy.rights(principal)?;
     check(&rights, describe(request).permission)
         .map_err(|error| error.with("user", rights.name))?;

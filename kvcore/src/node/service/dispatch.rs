@@ -23,8 +23,9 @@ use super::{backup, kv};
 use crate::metadata::Change;
 use crate::node::admin;
 use crate::node::admin::{access, checks, upgrade};
-use crate::node::context::{Core, Departure};
+use crate::node::context::{ClusterView, Core, Departure, Disk};
 use crate::node::health::report;
+use crate::node::host::Host;
 use crate::node::metrics::{InFlight, Metrics};
 use crate::node::replicas::{quiescence, splitter};
 use crate::raft::blocking;
@@ -133,7 +134,7 @@ impl Handlers {
         request: &mut request::Body,
     ) -> Result<Arc<Core>> {
         let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
-        authorize(&core, &origin.principal, request)
+        authorize(&core.cluster, &origin.principal, request)
             .map_err(|error| self.refuse(origin.ip, describe(request).name.text, error))?;
         Ok(core)
     }
@@ -164,7 +165,7 @@ impl Handlers {
     ) -> Result<Answer> {
         let Description { permission, level, priority, .. } = describe(&request);
         if matches!(permission, Needs::Member) {
-            check_member(core.cluster, &core.state().removed, caller)?;
+            check_member(core.cluster.id, &core.cluster.state().removed, caller)?;
         }
         Ok(match (request, level) {
             (request::Body::Execute(execute), _) => {
@@ -177,7 +178,7 @@ impl Handlers {
                         Some(caller) => core.poll_rate.queue(&caller, timeout).boxed().await,
                         None => timeout,
                     };
-                    let executed = kv::run(&core, execute, room, timeout).await;
+                    let executed = kv::run(&core.service, execute, room, timeout).await;
                     if let Some(timer) = timer {
                         timer.finish(executed.as_ref().err().map(Error::kind));
                     }
@@ -188,7 +189,7 @@ impl Handlers {
             (request, Some(feature)) => {
                 let caller = caller.clone();
                 Box::pin(async move {
-                    upgrade::require_level(&core, feature).await?;
+                    upgrade::require_level(&core.cluster, feature).await?;
                     serve(core, &caller, request, timeout)?.await
                 })
             }
@@ -214,15 +215,15 @@ impl Handler for Handlers {
         {
             execute.owner = origin.owner.0;
             if let Some(message::execute::Operation::Reserve(reserve)) = &mut execute.operation {
-                self.reservations.restrict(&core, origin, reserve);
+                self.reservations.restrict(&core.cluster, &core.seam, origin, reserve);
             }
         }
         let description = describe(&request);
-        let (operation, timed) = (description.name.text, !core.config.disable_request_metrics);
+        let (operation, timed) = (description.name.text, !core.options.disable_request_metrics);
         let mut timer = timed.then(|| self.metrics.requests.begin(&description, timeout)).flatten();
         let action = match description.permission {
             Needs::AdminAudited(audit) | Needs::NodeAudited(audit) => {
-                let user = user_name(&core.state(), &origin.principal);
+                let user = user_name(&core.cluster.state(), &origin.principal);
                 Some(AdminAction::begin(user, origin.ip, audit))
             }
             _ => None,
@@ -235,7 +236,7 @@ impl Handler for Handlers {
             .unwrap_or_else(|error| failed(self.refuse(origin.ip, operation, error)));
         if let Some((core, principal, mut request)) = recheck {
             answer = answer
-                .map(move |reply| authorize(&core, &principal, &mut request).and(reply))
+                .map(move |reply| authorize(&core.cluster, &principal, &mut request).and(reply))
                 .boxed();
         }
         if let Some(action) = action {
@@ -256,10 +257,10 @@ impl Handler for Handlers {
             if !principal.may_be_node() {
                 let core = self.core.read().clone().ok_or_else(|| self.not_serving())?;
                 // A known user is let in even by an unconfirmed policy, so that its requests can wait for the confirmation.
-                if core.state().policy.rights(&principal).is_err() {
-                    authorize(&core, &principal, &mut message::Route {}.into())?;
+                if core.cluster.state().policy.rights(&principal).is_err() {
+                    authorize(&core.cluster, &principal, &mut message::Route {}.into())?;
                 }
-                owner = Owner::user(&user_name(&core.state(), &principal));
+                owner = Owner::user(&user_name(&core.cluster.state(), &principal));
             }
             Ok(Origin { principal, ip, owner })
         });
@@ -283,9 +284,9 @@ impl Handler for Handlers {
         let no_route = || Error::new(Kind::Unavailable, "no route to the node").with("node", to);
         let core = self.core.read().clone().ok_or_else(no_route)?;
         // The destination takes this node for the caller, so the caller is checked here.
-        check_member(core.cluster, &core.state().removed, caller)
+        check_member(core.cluster.id, &core.cluster.state().removed, caller)
             .map_err(|error| no_route().because(error))?;
-        let peer = core.pool.node(to);
+        let peer = core.cluster.pool.node(to);
         // One relay at most.
         if !peer.connected() {
             return Err(no_route());
@@ -333,84 +334,101 @@ fn serve(
         | request::Body::SnapshotChunk(_)
         | request::Body::SnapshotInstall(_)
         | request::Body::ReadIndex(_)
-        | request::Body::HandOver(_) => replicate(&core, request)?,
+        | request::Body::HandOver(_) => replicate(&core.cluster, &core.host, &core.disk, request)?,
         request::Body::Execute(_) => return Err(Error::internal("the operation was not routed")),
-        request::Body::Backup(asked) => {
-            Box::pin(async move { backup::serve(&core, asked, timeout).await.map(Into::into) })
-        }
-        request::Body::Route(_) => now(reply::Body::Routes(routes(&core)?)),
-        request::Body::Describe(asked) => {
-            Box::pin(async move { admin::describe(&core, asked).await.map(reply::Body::Described) })
-        }
-        request::Body::Plan(asked) => {
-            Box::pin(async move { admin::plan(&core, asked).await.map(reply::Body::Planned) })
-        }
-        request::Body::Manage(asked) => {
-            Box::pin(
-                async move { admin::manage(&core, asked, timeout).await.map(reply::Body::Managed) },
-            )
-        }
+        request::Body::Backup(asked) => Box::pin(async move {
+            backup::serve(&core.service, &core.backups, asked, timeout).await.map(Into::into)
+        }),
+        request::Body::Route(_) => now(reply::Body::Routes(routes(&core.cluster, &core.host)?)),
+        request::Body::Describe(asked) => Box::pin(async move {
+            admin::describe(&core.cluster, &core.host, &core.disk, asked)
+                .await
+                .map(reply::Body::Described)
+        }),
+        request::Body::Plan(asked) => Box::pin(async move {
+            admin::plan(&core.cluster, &core.host, &core.disk, asked)
+                .await
+                .map(reply::Body::Planned)
+        }),
+        request::Body::Manage(asked) => Box::pin(async move {
+            admin::manage(&core.cluster, asked, timeout).await.map(reply::Body::Managed)
+        }),
         request::Body::Check(asked) => Box::pin(async move {
-            let problems = checks::check(&core, asked.without.map(NodeId), timeout).await?;
+            let problems = checks::check(
+                &core.cluster,
+                &core.host,
+                &core.disk,
+                asked.without.map(NodeId),
+                timeout,
+            )
+            .await?;
             Ok(message::Checked { problems }.into())
         }),
-        request::Body::Upgrade(asked) => {
-            Box::pin(
-                async move { upgrade::run(&core, asked.finalize, timeout).await.map(Into::into) },
-            )
-        }
+        request::Body::Upgrade(asked) => Box::pin(async move {
+            upgrade::run(&core.cluster, &core.disk, asked.finalize, timeout).await.map(Into::into)
+        }),
         request::Body::ChangeAccess(asked) => {
-            Box::pin(async move { access::change(&core, asked, timeout).await.map(Into::into) })
+            Box::pin(
+                async move { access::change(&core.cluster, asked, timeout).await.map(Into::into) },
+            )
         }
         request::Body::ListAccess(_) => {
-            Box::pin(async move { access::list(&core).await.map(Into::into) })
+            Box::pin(async move { access::list(&core.cluster).await.map(Into::into) })
         }
-        request::Body::SyncAccess(_) => {
-            Box::pin(
-                async move { access::sync(&core).await.map(|()| message::AccessSynced {}.into()) },
-            )
-        }
+        request::Body::SyncAccess(_) => Box::pin(async move {
+            access::sync(&core.cluster).await.map(|()| message::AccessSynced {}.into())
+        }),
         request::Body::PrepareLevel(asked) => Box::pin(async move {
-            upgrade::prepare(&core, level::known(asked.level)?).await?;
+            upgrade::prepare(&core.disk, level::known(asked.level)?).await?;
             Ok(message::LevelPrepared {}.into())
         }),
-        request::Body::Confirm(asked) => now(confirm(&core, &asked).into()),
+        request::Body::Confirm(asked) => now(confirm(&core.host, &asked).into()),
         request::Body::Quiesce(question) => {
-            now(reply::Body::Quiesced(quiescence::answer(&core, &question)))
+            now(reply::Body::Quiesced(quiescence::answer(&core.host, &question)))
         }
-        request::Body::Ping(ping) => now(reply::Body::Pong(pong(&core, caller, &ping))),
+        request::Body::Ping(ping) => {
+            now(reply::Body::Pong(pong(&core.cluster, &core.host, &core.disk, caller, &ping)))
+        }
         request::Body::Join(join) => {
-            Box::pin(async move { admit(&core, join, timeout).await.map(reply::Body::Joined) })
+            Box::pin(
+                async move { admit(&core.cluster, join, timeout).await.map(reply::Body::Joined) },
+            )
         }
         request::Body::Propose(propose) => Box::pin(async move {
             let change = Change::decode(&propose.command)?;
-            let outcome = core.metadata.decide(&change).await?.encode()?;
+            let outcome = core.cluster.metadata.decide(&change).await?.encode()?;
             Ok(reply::Body::Proposed(message::Proposed { outcome }))
         }),
     })
 }
 
-fn pong(core: &Core, caller: &Caller, ping: &message::Ping) -> message::Pong {
-    let own = report::own(core);
-    let reachable = core.reachable();
+fn pong(
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+    caller: &Caller,
+    ping: &message::Ping,
+) -> message::Pong {
+    let own = report::own(cluster, host, disk);
+    let reachable = cluster.reachable();
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     message::Pong {
         full: own.full,
         stalled: own.stalled,
-        replicas: count(core.host.replicas().len()),
+        replicas: count(host.replicas().len()),
         leaders: count(own.leaders),
         bytes: own.bytes,
         room: own.room,
         memory_room: own.memory_room,
-        splits: splitter::progress(core),
-        removed: caller.node.is_some_and(|node| core.state().removed.contains(&node)),
-        sizes: if ping.sizes { report::led(core) } else { Vec::new() },
-        ready: report::ready(core, &ping.heirs),
+        splits: splitter::progress(cluster, host),
+        removed: caller.node.is_some_and(|node| cluster.state().removed.contains(&node)),
+        sizes: if ping.sizes { report::led(cluster, host, disk) } else { Vec::new() },
+        ready: report::ready(cluster, host, disk, &ping.heirs),
         supported_level: level::SUPPORTED.into(),
         relays: true,
         leaderless: own.leaderless,
-        current: if ping.current { checks::current(core) } else { Vec::new() },
-        unlinked: core
+        current: if ping.current { checks::current(host, disk) } else { Vec::new() },
+        unlinked: cluster
             .state()
             .members
             .keys()
@@ -437,12 +455,12 @@ fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller)
     }
 }
 
-fn routes(core: &Core) -> Result<message::Routes> {
-    let state = core.state();
+fn routes(cluster: &ClusterView, host: &Host) -> Result<message::Routes> {
+    let state = cluster.state();
     let layout = state.layout()?;
     let route = |partition: PartitionId| {
         let placed = state.table.assignment(partition);
-        let leader = match core.host.replica(partition) {
+        let leader = match host.replica(partition) {
             Some(replica) => replica.group().leader().map(|(_, node)| node),
             None => placed.and_then(|placed| placed.preferred),
         };
@@ -457,8 +475,8 @@ fn routes(core: &Core) -> Result<message::Routes> {
         epoch: state.epoch().0,
         partitions: layout.roots().into(),
         leaders,
-        members: members(core),
-        cluster: convert::cluster_bytes(Some(core.cluster)),
+        members: members(cluster),
+        cluster: convert::cluster_bytes(Some(cluster.id)),
         holders,
         leaves: layout.leaves().filter(|leaf| leaf.0 >= layout.roots()).map(route).collect(),
     })

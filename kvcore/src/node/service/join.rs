@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::metadata::{Change, NewMember};
 use crate::node::admin;
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
 use crate::rpc::convert;
 use crate::rpc::message::{self, request};
 use crate::types::config::{Founding, check_address};
@@ -13,8 +13,8 @@ use crate::types::{Error, Kind, NodeId, Result};
 /// How long the member whose place is asked for may take to show that it is alive.
 const PING: Duration = Duration::from_secs(1);
 
-pub(super) fn members(core: &Core) -> Vec<message::Member> {
-    let state = core.state();
+pub(super) fn members(cluster: &ClusterView) -> Vec<message::Member> {
+    let state = cluster.state();
     let member = |member: &crate::metadata::Member| message::Member {
         node: member.node.0,
         address: member.address.clone(),
@@ -27,11 +27,11 @@ pub(super) fn members(core: &Core) -> Vec<message::Member> {
 
 /// Lets a node into the cluster.
 pub(super) async fn admit(
-    core: &Core,
+    cluster: &ClusterView,
     join: message::Join,
     timeout: Duration,
 ) -> Result<message::Joined> {
-    let state = core.state();
+    let state = cluster.state();
     if !state.founded() {
         return Err(Error::new(Kind::Unavailable, "the cluster is not bootstrapped yet"));
     }
@@ -57,7 +57,7 @@ pub(super) async fn admit(
         vnodes: join.vnodes,
     };
     state.check_settings(&demands, join.durable)?;
-    let replaces = predecessor(core, node, &join.address).await?;
+    let replaces = predecessor(cluster, node, &join.address).await?;
     let member = NewMember {
         node,
         address: join.address.clone(),
@@ -68,17 +68,17 @@ pub(super) async fn admit(
         0 => Change::Join { member, replaces },
         level => Change::JoinAt { member, replaces, level },
     };
-    let decision = core.decide(&change, timeout).await?;
+    let decision = cluster.decide(&change, timeout).await?;
     let crate::metadata::Decision::Joined { metadata } = decision else {
         return Err(Error::internal("unexpected reply type for a join request"));
     };
     tracing::info!(%node, address = join.address, "a node joined");
     let config = &state.config;
     Ok(message::Joined {
-        cluster: convert::cluster_bytes(Some(core.cluster)),
+        cluster: convert::cluster_bytes(Some(cluster.id)),
         metadata_replica: metadata.0,
         level: state.level.into(),
-        members: members(core),
+        members: members(cluster),
         settings: Some(message::ClusterSettings {
             partitions: u32::from(config.partitions),
             replication_factor: u32::from(config.replication_factor),
@@ -89,20 +89,20 @@ pub(super) async fn admit(
 }
 
 /// The member whose place a joining node takes: one at the same address that is not there any more.
-async fn predecessor(core: &Core, node: NodeId, address: &str) -> Result<Option<NodeId>> {
-    let state = core.state();
+async fn predecessor(cluster: &ClusterView, node: NodeId, address: &str) -> Result<Option<NodeId>> {
+    let state = cluster.state();
     let known = state.members.values().find(|m| m.address == address && m.node != node);
     let Some(known) = known else { return Ok(None) };
-    let alive = known.node == core.node || {
+    let alive = known.node == cluster.node || {
         let ping = request::Body::Ping(message::Ping::default());
-        core.pool.node(known.node).call(ping, PING).await.is_ok()
+        cluster.pool.node(known.node).call(ping, PING).await.is_ok()
     };
     match alive {
         true => Err(Error::new(Kind::InvalidArgument, "the address belongs to another member")
             .with("address", address)
             .with("member", known.node)),
         // Whatever it holds would be thrown away. It may only be without its disk for a moment.
-        false => match admin::check_replacement(core, known.node) {
+        false => match admin::check_replacement(cluster, known.node) {
             Ok(()) => Ok(Some(known.node)),
             Err(error) => Err(error.into_kind(Kind::Unavailable)),
         },

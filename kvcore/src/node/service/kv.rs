@@ -12,7 +12,8 @@ use super::reads::read;
 use super::transactions::requests::transact;
 use super::{backup, coordination, fan_out, read_batch};
 use crate::node::admin::upgrade::require_level;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, KvService};
+use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::placement::Assignment;
 use crate::rpc::convert;
@@ -121,25 +122,33 @@ pub(super) fn named<'a>(
 /// Runs an operation where its partition is led: here, or where this node believes that to be. A read for
 /// which any replica will do is answered here, if there is one here that can.
 pub(crate) async fn run(
-    core: &Core,
+    service: &KvService,
     execute: message::Execute,
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
     if let Some(execute::Operation::ReadBatch(batch)) = execute.operation {
-        return Box::pin(read_batch::run(core, batch, room)).await;
+        return Box::pin(read_batch::run(
+            &service.cluster,
+            &service.host,
+            &service.options,
+            batch,
+            room,
+        ))
+        .await;
     }
-    let layout = core.state().layout()?.clone();
-    let partition = partition_of(&core.config.limits, &layout, describe_execute(&execute).route)?;
+    let layout = service.cluster.state().layout()?.clone();
+    let partition =
+        partition_of(&service.options.limits, &layout, describe_execute(&execute).route)?;
     if layout.has_split(partition) {
-        return Box::pin(fan_out::run(core, &layout, partition, execute, room, timeout)).await;
+        return Box::pin(fan_out::run(service, &layout, partition, execute, room, timeout)).await;
     }
-    at_leaf(core, partition, execute, room, timeout).await
+    at_leaf(service, partition, execute, room, timeout).await
 }
 
 /// As [`run`], for a valid operation that this leaf is to execute.
 pub(super) async fn at_leaf(
-    core: &Core,
+    service: &KvService,
     partition: PartitionId,
     mut execute: message::Execute,
     room: Room,
@@ -153,7 +162,7 @@ pub(super) async fn at_leaf(
         Retry::Safe | Retry::Ambiguous => None,
     };
     let anywhere = freshness.is_some_and(Freshness::anywhere);
-    let replica = core.host.replica(partition);
+    let replica = service.host.replica(partition);
     if let Some(replica) = replica.as_ref().filter(|replica| serves(replica, anywhere)) {
         if !anywhere {
             let operations = describe_execute(&execute).route.operations();
@@ -162,15 +171,15 @@ pub(super) async fn at_leaf(
         if freshness.is_none() && !matches!(execute.operation, Some(execute::Operation::Restore(_)))
         {
             replica.check_restored()?;
-            fan_out::commit_if_spread(core, partition, &mut execute);
+            fan_out::commit_if_spread(&service.cluster, partition, &mut execute);
         }
         let level = describe_execute(&execute).level;
         if let Some(feature) = level {
-            replica.raise_level(Box::pin(require_level(core, feature)).await?);
+            replica.raise_level(Box::pin(require_level(&service.cluster, feature)).await?);
         }
         let done = match freshness {
-            Some(freshness) => read(core, replica, &execute, freshness, &room).await,
-            None => return write(core, replica, execute, room, timeout).await,
+            Some(freshness) => read(service, replica, &execute, freshness, &room).await,
+            None => return write(service, replica, execute, room, timeout).await,
         };
         match done {
             // Somebody else may be able to.
@@ -182,8 +191,8 @@ pub(super) async fn at_leaf(
         return Err(Error::no_leader("this node does not know the partition's leader")
             .with("partition", partition));
     }
-    let target = forward_to(core, partition, replica.as_deref(), anywhere);
-    let target = target.map_err(|error| match core.host.damage().of(partition) {
+    let target = forward_to(&service.cluster, partition, replica.as_deref(), anywhere);
+    let target = target.map_err(|error| match service.host.damage().of(partition) {
         Some(_) => Error::new(Kind::Corruption, "this node's replica of the partition is corrupt")
             .with("partition", partition)
             .because(error),
@@ -191,8 +200,9 @@ pub(super) async fn at_leaf(
     })?;
     let onward = message::Execute { hops: execute.hops + 1, ..execute };
     let left = timeout.saturating_sub(begun.elapsed());
-    let passed_on = core.pool.node(target).call(request::Body::Execute(onward), left).await;
-    match passed_on.map_err(|error| ending(core.leader_failed(target, error)))? {
+    let passed_on =
+        service.cluster.pool.node(target).call(request::Body::Execute(onward), left).await;
+    match passed_on.map_err(|error| ending(service.cluster.leader_failed(target, error)))? {
         // Who answered what only a leader may answer leads, unless it knows better.
         reply::Body::Executed(mut executed) => {
             if executed.leader == 0 && !anywhere {
@@ -219,19 +229,19 @@ pub(crate) fn ending(error: Error) -> Error {
 
 /// Whom to pass a request on to.
 fn forward_to(
-    core: &Core,
+    cluster: &ClusterView,
     partition: PartitionId,
     here: Option<&Replica>,
     anywhere: bool,
 ) -> Result<NodeId> {
     let leader = here.and_then(|replica| replica.group().leader()).map(|(_, node)| node);
-    let (state, reachable) = (core.state(), core.reachable());
-    let in_contact = leader
-        .is_some_and(|leader| reachable.contains(&leader) || core.pool.node(leader).is_relayed())
-        && here.is_some_and(|replica| replica.group().has_working_leader());
+    let (state, reachable) = (cluster.state(), cluster.reachable());
+    let in_contact = leader.is_some_and(|leader| {
+        reachable.contains(&leader) || cluster.pool.node(leader).is_relayed()
+    }) && here.is_some_and(|replica| replica.group().has_working_leader());
     if !in_contact {
         // When links are cut, only some holders may reach the leader.
-        let vitals = core.vitals.lock();
+        let vitals = cluster.vitals.lock();
         let serves = |node: &NodeId| {
             reachable.contains(node)
                 && vitals
@@ -241,13 +251,15 @@ fn forward_to(
         let holders =
             state.table.assignment(partition).into_iter().flat_map(|placed| &placed.replicas);
         let serving = holders.map(|replica| replica.node).filter(serves).collect();
-        if let Some(holder) = choose(core.node, None, state.table.assignment(partition), &serving) {
+        if let Some(holder) =
+            choose(cluster.node, None, state.table.assignment(partition), &serving)
+        {
             return Ok(holder);
         }
     }
     // Who was the leader may be the very one that is gone.
     let leader = leader.filter(|leader| !anywhere || reachable.contains(leader));
-    choose(core.node, leader, state.table.assignment(partition), &reachable)
+    choose(cluster.node, leader, state.table.assignment(partition), &reachable)
         .ok_or_else(|| Error::no_leader("the partition has no leader").with("partition", partition))
 }
 
@@ -270,14 +282,22 @@ fn choose(
 
 /// Writes, as the leader.
 async fn write(
-    core: &Core,
+    service: &KvService,
     replica: &Arc<Replica>,
     execute: message::Execute,
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
     if let Some(execute::Operation::Restore(step)) = execute.operation {
-        return Box::pin(backup::restore::serve(core, replica, step, room)).await;
+        return Box::pin(backup::restore::serve(
+            &service.cluster,
+            &service.disk,
+            &service.options,
+            replica,
+            step,
+            room,
+        ))
+        .await;
     }
     // Deletes free space, so they are admitted when it is low.
     let removes = match &execute.operation {
@@ -287,10 +307,10 @@ async fn write(
             | execute::Operation::Reserve(_)
             | execute::Operation::Participate(_),
         ) => {
-            return Box::pin(transact(core, replica, execute, room, timeout)).await;
+            return Box::pin(transact(service, replica, execute, room, timeout)).await;
         }
         Some(execute::Operation::Coordinate(_)) => {
-            return Box::pin(coordination::serve(core, replica, execute, room, timeout)).await;
+            return Box::pin(coordination::serve(service, replica, execute, room, timeout)).await;
         }
         Some(execute::Operation::Delete(_)) => true,
         Some(execute::Operation::Batch(batch)) => {
@@ -298,8 +318,8 @@ async fn write(
         }
         _ => false,
     };
-    core.space.admit(removes)?;
-    let admitted = if removes { None } else { core.storage.admit(growth(&execute))? };
+    service.disk.space.admit(removes)?;
+    let admitted = if removes { None } else { service.disk.storage.admit(growth(&execute))? };
     let held = Box::new((room, admitted));
     let mut command = Command::try_from(execute)?;
     command.mutation = command.mutation.detached();
@@ -309,17 +329,22 @@ async fn write(
         }
         _ => replica.write_in_turn(command, held, timeout).await?,
     };
-    convert::executed(outcome, core.state().epoch())
+    convert::executed(outcome, service.cluster.state().epoch())
 }
 
 /// A read that came upon damage, or that the disk refused: the replica stops, and another one leads, if
 /// there is one.
-pub(super) fn damaged(core: &Core, replica: &Replica, error: Error) -> Error {
+pub(super) fn damaged(
+    cluster: &ClusterView,
+    host: &Host,
+    replica: &Replica,
+    error: Error,
+) -> Error {
     if error.kind() != Kind::Corruption && !error.is_unreadable() {
         return error;
     }
-    core.host.raise_alarm();
-    let state = core.state();
+    host.raise_alarm();
+    let state = cluster.state();
     let placed = state.table.assignment(replica.partition());
     match placed.is_some_and(|placed| placed.replicas.len() > 1) {
         true => error.into_kind(Kind::Unavailable),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::node::admin::access;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
+use crate::node::host::Host;
 use crate::rpc::message::{self, request};
 use crate::rpc::operation::{Route, describe};
 use crate::rpc::{Answer, convert};
@@ -13,7 +14,12 @@ use crate::types::{Error, GroupId, Kind, ReplicaId, Result};
 const RESENT: Duration = Duration::from_secs(5);
 
 /// A message between replicas goes to the replica it names; its successor here never gets it.
-pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
+pub(super) fn replicate(
+    cluster: &ClusterView,
+    host: &Host,
+    disk: &Disk,
+    request: request::Body,
+) -> Result<Answer> {
     let Route::Replica(group, to) = describe(&request).route else {
         return Err(Error::internal("the request is not a Raft message"));
     };
@@ -22,17 +28,17 @@ pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
             .with("group", group)
             .with("replica", to)
     };
-    if core.storage.log_is_full() && !fits(core, &request) {
+    if disk.storage.log_is_full() && !fits(disk, &request) {
         return Err(Error::new(Kind::StorageFull, "the disk of the replica's node is full")
             .with("group", group));
     }
-    if core.is_stalled() && carries_data(&request) && core.storage.log_stalled_for() >= RESENT {
+    if disk.is_stalled() && carries_data(&request) && disk.storage.log_stalled_for() >= RESENT {
         return Err(Error::new(Kind::Unavailable, "the disk of the replica's node has stalled")
             .with("group", group));
     }
     match convert::group_id(group)? {
         GroupId::Metadata => {
-            let metadata = core.metadata.group();
+            let metadata = cluster.metadata.group();
             match metadata.tag().replica == ReplicaId(to) {
                 true if matches!(request, request::Body::ReadIndex(_)) => {
                     Ok(Box::pin(async move {
@@ -45,7 +51,7 @@ pub(super) fn replicate(core: &Core, request: request::Body) -> Result<Answer> {
             }
         }
         GroupId::Partition(partition) => {
-            let replica = core.host.replica(partition).ok_or_else(absent)?;
+            let replica = host.replica(partition).ok_or_else(absent)?;
             match (replica.id() == ReplicaId(to), &request) {
                 (true, request::Body::ReadIndex(_)) => Ok(Box::pin(async move {
                     let index = replica.read_index().await?;
@@ -69,11 +75,11 @@ fn carries_data(request: &request::Body) -> bool {
 /// Whether what a message between replicas brings still fits into a log that gets no more segments. What was
 /// under way when it got full does as a rule, and without it no new leader could be confirmed. Nor could
 /// it without its first entry, which is empty.
-fn fits(core: &Core, request: &request::Body) -> bool {
+fn fits(disk: &Disk, request: &request::Body) -> bool {
     match request {
         request::Body::Append(append) => {
             let bytes: usize = append.entries.iter().map(|entry| entry.payload.len()).sum();
-            bytes == 0 || bytes as u64 <= core.storage.log_left()
+            bytes == 0 || bytes as u64 <= disk.storage.log_left()
         }
         request::Body::SnapshotChunk(_) => false,
         _ => true,
@@ -81,12 +87,12 @@ fn fits(core: &Core, request: &request::Body) -> bool {
 }
 
 /// Says for each leader whether its follower here knows of no later term.
-pub(super) fn confirm(core: &Core, asked: &message::Confirm) -> message::Confirmed {
+pub(super) fn confirm(host: &Host, asked: &message::Confirm) -> message::Confirmed {
     let confirms = |leader: &message::LeaderTerm| {
         let Ok(GroupId::Partition(partition)) = convert::group_id(leader.group) else {
             return false;
         };
-        let replica = core.host.replica(partition);
+        let replica = host.replica(partition);
         replica.is_some_and(|it| it.id().0 == leader.to && it.group().confirms(leader.term))
     };
     message::Confirmed { groups: asked.groups.iter().map(confirms).collect() }

@@ -15,11 +15,13 @@ use tokio::time::Instant;
 
 use super::kv::{damaged, named, serves};
 use super::reads::{page, span, value};
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
+use crate::node::host::Host;
 use crate::partition::{Readers, Replica};
 use crate::rpc::convert;
 use crate::rpc::message::read_result::Result as Answer;
 use crate::rpc::message::{self, executed};
+use crate::types::config::NodeOptions;
 use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, Room, limits};
 
 /// The memory that a batch may take with its answers, in bytes.
@@ -44,14 +46,16 @@ enum Lookup {
 type DiskRead = Box<dyn FnOnce() -> Result<Answer> + Send>;
 
 pub(super) async fn run(
-    core: &Core,
+    cluster: &ClusterView,
+    host: &Host,
+    options: &NodeOptions,
     batch: message::ReadBatch,
     room: Room,
 ) -> Result<message::Executed> {
     let consistency = Consistency::from_number(batch.consistency)?;
-    let partitions = partitions(core, &batch)?;
+    let partitions = partitions(cluster, options, &batch)?;
     let freshness = Freshness { consistency, nearest: batch.nearest };
-    let ready = ready(core, &partitions, freshness).await;
+    let ready = ready(host, &partitions, freshness).await;
     let (room, needs_leader) = (Arc::new(room), !freshness.anywhere());
     let mut results = vec![message::ReadResult::default(); partitions.len()];
     let (mut on_disk, mut hits) = (Vec::new(), 0);
@@ -75,16 +79,16 @@ pub(super) async fn run(
             }
             Ok(Lookup::OnDisk(read)) => on_disk.push((place, read)),
             Ok(Lookup::Locked) => {}
-            Err(error) => drop(damaged(core, replica, error)),
+            Err(error) => drop(damaged(cluster, host, replica, error)),
         }
     }
-    let pools = &core.host.reads;
+    let pools = &host.reads;
     let readers = if batch.scans.is_empty() { &pools.gets } else { &pools.scans };
     for (place, read) in read_from_disk(readers, on_disk, &room).await {
         let replica = partitions.get(place).and_then(|partition| ready.get(partition));
         match (read, results.get_mut(place), replica) {
             (Ok(answer), Some(result), _) => result.result = answer,
-            (Err(error), _, Some((replica, _))) => drop(damaged(core, replica, error)),
+            (Err(error), _, Some((replica, _))) => drop(damaged(cluster, host, replica, error)),
             _ => {}
         }
     }
@@ -95,21 +99,25 @@ pub(super) async fn run(
         restoring.for_each(|(_, result)| result.result = None);
     }
     let result = Some(executed::Result::ReadResults(message::ReadResults { results }));
-    Ok(core.executed(result))
+    Ok(cluster.executed(result))
 }
 
 /// The partition of each read of a valid batch.
-fn partitions(core: &Core, batch: &message::ReadBatch) -> Result<Vec<PartitionId>> {
+fn partitions(
+    cluster: &ClusterView,
+    options: &NodeOptions,
+    batch: &message::ReadBatch,
+) -> Result<Vec<PartitionId>> {
     let reads = batch.keys.len() + batch.scans.len();
     if reads > limits::READ_BATCH {
         return Err(Error::new(Kind::TooLarge, "too many reads in one batch; send fewer")
             .with("reads", reads)
             .with("limit", limits::READ_BATCH));
     }
-    let state = core.state();
+    let state = cluster.state();
     let layout = state.layout()?;
     let keys = batch.keys.iter().map(|key| {
-        core.config.limits.check_key(key)?;
+        options.limits.check_key(key)?;
         Ok(layout.leaf_of(key))
     });
     let scans = batch.scans.iter().map(|scan| named(layout, scan.partition, std::iter::empty()));
@@ -117,10 +125,10 @@ fn partitions(core: &Core, batch: &message::ReadBatch) -> Result<Vec<PartitionId
 }
 
 /// Has the replicas prove their freshness concurrently, and leaves out those that fail or are slow.
-async fn ready(core: &Core, partitions: &[PartitionId], freshness: Freshness) -> Ready {
+async fn ready(host: &Host, partitions: &[PartitionId], freshness: Freshness) -> Ready {
     let distinct: BTreeSet<_> = partitions.iter().copied().collect();
     let prove = |partition| async move {
-        let replica = core.host.replica(partition).filter(|it| serves(it, freshness.anywhere()))?;
+        let replica = host.replica(partition).filter(|it| serves(it, freshness.anywhere()))?;
         let how = replica.prove(freshness.consistency).await.ok()?;
         Some((partition, (replica, how)))
     };

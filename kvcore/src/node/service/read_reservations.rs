@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::authorization::contains;
-use crate::node::context::Core;
+use crate::node::context::ClusterView;
 use crate::rpc::Origin;
 use crate::rpc::message::commit_check::Check;
 use crate::rpc::message::{CommitCheck, Reserve};
-use crate::types::Owner;
 use crate::types::access::Permission;
 use crate::types::rate_limit::RateLimiter;
+use crate::types::{Owner, Seam};
 
 /// A token bucket of reserved time: its size, and how many times longer it takes to refill.
 const BURST: Duration = Duration::from_secs(4);
@@ -31,13 +31,19 @@ pub(super) struct ReadReservations(Mutex<BTreeMap<Owner, (Instant, RateLimiter<I
 
 impl ReadReservations {
     /// Shortens a user's reservation, or removes keys from it, if necessary.
-    pub(super) fn restrict(&self, core: &Core, origin: &Origin, reserve: &mut Reserve) {
+    pub(super) fn restrict(
+        &self,
+        cluster: &ClusterView,
+        seam: &Seam,
+        origin: &Origin,
+        reserve: &mut Reserve,
+    ) {
         if !origin.principal.may_be_node()
-            && let Ok(rights) = core.state().policy.rights(&origin.principal)
+            && let Ok(rights) = cluster.state().policy.rights(&origin.principal)
         {
             let writable: Vec<_> = rights.prefixes(Permission::Write).collect();
             limit(reserve, &writable, |hold| {
-                (!self.charge(origin.owner, hold)).then(|| core.seam.clock.wall_ms())
+                (!self.charge(origin.owner, hold)).then(|| seam.clock.wall_ms())
             });
         }
     }

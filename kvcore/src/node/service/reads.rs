@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::coordination;
 use super::kv::damaged;
-use crate::node::context::Core;
+use crate::node::context::KvService;
 use crate::partition::{Moment, Pair, Replica, Span, Value};
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, execute, executed};
@@ -17,20 +17,20 @@ pub(super) const VALUES_BYTES: usize = 4 * 1024 * 1024;
 
 /// Reads, from any replica that can prove to be as fresh as wanted.
 pub(super) async fn read(
-    core: &Core,
+    service: &KvService,
     replica: &Arc<Replica>,
     execute: &message::Execute,
     freshness: Freshness,
     room: &Room,
 ) -> Result<message::Executed> {
-    let found = find(core, replica, execute, freshness.consistency, room).await;
-    let result = found.map_err(|error| damaged(core, replica, error))?;
+    let found = find(service, replica, execute, freshness.consistency, room).await;
+    let result = found.map_err(|error| damaged(&service.cluster, &service.host, replica, error))?;
     replica.check_restored()?;
-    Ok(core.executed(Some(result)))
+    Ok(service.cluster.executed(Some(result)))
 }
 
 async fn find(
-    core: &Core,
+    service: &KvService,
     replica: &Arc<Replica>,
     execute: &message::Execute,
     wanted: Consistency,
@@ -45,7 +45,8 @@ async fn find(
             let (moment, how) = replica.moment(&many.keys, wanted).await?;
             // The keys are slices of the packet they came in; they go with it.
             let keys = many.keys.clone();
-            let values = core.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
+            let values =
+                service.host.reads.lookups.read(move || values(&moment, &keys, how)).await?;
             Ok(executed::Result::Values(message::Values { values }))
         }
         Some(execute::Operation::Scan(scan)) => {
@@ -54,7 +55,7 @@ async fn find(
                 (span.bytes, replica.moment_for_page(&span, wanted).await?);
             let found = match moment.page_cached(&span)? {
                 Some(found) => found,
-                None => core.host.reads.scans.read(move || moment.page(&span)).await?,
+                None => service.host.reads.scans.read(move || moment.page(&span)).await?,
             };
             let page = page(found, scan.count_only, how);
             // A first pair that is larger than what was asked for has not been weighed yet.
@@ -63,7 +64,7 @@ async fn find(
         }
         Some(execute::Operation::Coordinate(message::Coordinate {
             step: Some(Step::ReadTtls(read)),
-        })) => Box::pin(coordination::read_ttls(core, replica, read.keys.clone(), wanted)).await,
+        })) => Box::pin(coordination::read_ttls(service, replica, read.keys.clone(), wanted)).await,
         _ => Err(Error::internal("the operation is not a read")),
     }
 }

@@ -9,7 +9,9 @@ use futures::{StreamExt, TryStreamExt, stream};
 use super::views::{self, LONGEST_PAUSE, malformed};
 use crate::backup::Header;
 use crate::node::admin::access;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, KvService};
+use crate::node::host::Host;
+use crate::node::pinned_views::PinnedViews;
 use crate::node::service::transactions::participant;
 use crate::partition::{Summary, commits};
 use crate::rpc::convert;
@@ -23,7 +25,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cut in progress.
 struct Cut<'a> {
-    core: &'a Core,
+    cluster: &'a ClusterView,
+    host: &'a Host,
+    backups: &'a PinnedViews,
     id: u64,
     /// The partitions that each node leads.
     led: BTreeMap<u64, Vec<u32>>,
@@ -31,27 +35,33 @@ struct Cut<'a> {
 }
 
 /// Makes one attempt. A failure after writes may have been paused is a `Conflict`, so that the client waits before the next.
-pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Result<BackupReply> {
-    access::sync(core).await?;
-    let state = core.state();
+pub(super) async fn take(
+    service: &KvService,
+    backups: &PinnedViews,
+    pause_ms: u32,
+    timeout: Duration,
+) -> Result<BackupReply> {
+    access::sync(&service.cluster).await?;
+    let state = service.cluster.state();
     // This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
     let partitions = Vec::from_iter(state.layout()?.leaves().map(|leaf| u32::from(leaf.0)));
     let holders: Vec<u64> = stream::iter(partitions.clone())
-        .map(|partition| leader(core, partition, timeout))
+        .map(|partition| leader(service, partition, timeout))
         .buffered(AT_ONCE)
         .try_collect()
         .await?;
     let pause = Duration::from_millis(pause_ms.into()).min(LONGEST_PAUSE);
-    let timeout = pause + core.config.timers.for_network(STEP_TIMEOUT);
-    let mut cut = Cut { core, id: core.seam.entropy.next_u64(), led: BTreeMap::new(), timeout };
+    let timeout = pause + service.cluster.timers.for_network(STEP_TIMEOUT);
+    let (cluster, host, id) = (&service.cluster, &service.host, service.seam.entropy.next_u64());
+    let mut cut = Cut { cluster, host, backups, id, led: BTreeMap::new(), timeout };
     (partitions.iter().copied())
         .zip(&holders)
         .for_each(|(partition, node)| cut.led.entry(*node).or_default().push(partition));
-    let created_ms = core.seam.clock.wall_ms();
+    let created_ms = service.seam.clock.wall_ms();
     let taken = async {
         let revision = cut.take(pause_ms).await?;
-        access::sync(core).await?;
-        match core.state().policy == state.policy {
+        access::sync(&service.cluster).await?;
+        match service.cluster.state().policy == state.policy {
             true => Ok(revision),
             false => Err(Error::new(Kind::Unavailable, "users or roles were changed meanwhile")),
         }
@@ -68,13 +78,13 @@ pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Resul
         }
     };
     let header = Header {
-        cluster: core.cluster.to_string(),
+        cluster: service.cluster.id.to_string(),
         created_ms,
         settings: state.current_config(),
         auto_split: state.scaling().auto_split,
         revision,
         salvaged: false,
-        tls: core.config.tls.is_enabled() && !core.config.allow_plaintext,
+        tls: service.options.tls.is_enabled() && !service.options.allow_plaintext,
         access: state.policy.changes(),
     };
     let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
@@ -82,10 +92,10 @@ pub(super) async fn take(core: &Core, pause_ms: u32, timeout: Duration) -> Resul
 }
 
 /// The node that answers a linearizable read of an empty range.
-async fn leader(core: &Core, partition: u32, timeout: Duration) -> Result<u64> {
+async fn leader(service: &KvService, partition: u32, timeout: Duration) -> Result<u64> {
     let nothing = message::Scan { partition, end: Some(Default::default()), ..Default::default() };
-    let executed = participant::send(core, execute::Operation::Scan(nothing), timeout).await?;
-    Ok(convert::node_id(executed.leader).unwrap_or(core.node).0)
+    let executed = participant::send(service, execute::Operation::Scan(nothing), timeout).await?;
+    Ok(convert::node_id(executed.leader).unwrap_or(service.cluster.node).0)
 }
 
 impl Cut<'_> {
@@ -118,7 +128,9 @@ impl Cut<'_> {
 
     fn send(&self, node: u64, step: Step) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
         views::send(
-            self.core,
+            self.cluster,
+            self.host,
+            self.backups,
             message::Backup { cut: self.id, node, step: Some(step) },
             self.timeout,
         )

@@ -10,18 +10,20 @@ mod views;
 
 use std::time::Duration;
 
-use crate::node::context::Core;
+use crate::node::context::KvService;
+use crate::node::pinned_views::PinnedViews;
 use crate::rpc::message::{self, backup::Step};
 use crate::types::Result;
 
 /// Serves a step of a backup.
 pub(super) async fn serve(
-    core: &Core,
+    service: &KvService,
+    backups: &PinnedViews,
     request: message::Backup,
     timeout: Duration,
 ) -> Result<message::BackupReply> {
     match request.step {
-        Some(Step::Begin(pause_ms)) => cut::take(core, pause_ms, timeout).await,
-        _ => views::send(core, request, timeout).await,
+        Some(Step::Begin(pause_ms)) => cut::take(service, backups, pause_ms, timeout).await,
+        _ => views::send(&service.cluster, &service.host, backups, request, timeout).await,
     }
 }

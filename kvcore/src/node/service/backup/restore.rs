@@ -1,22 +1,25 @@
 //! Validates and logs a step of a restore, at a partition's leader.
 
 use crate::backup::Record;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk};
 use crate::node::service::kv::{self, RECORD};
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, executed, restore::Step};
+use crate::types::config::NodeOptions;
 use crate::types::coordination::{Coordination, RestoreStep};
 use crate::types::{Command, Error, Kind, Mutation, Outcome, Result, Room};
 
 /// Serves a step, as the leader.
 pub(in crate::node::service) async fn serve(
-    core: &Core,
+    cluster: &ClusterView,
+    disk: &Disk,
+    options: &NodeOptions,
     replica: &Replica,
     request: message::Restore,
     room: Room,
 ) -> Result<message::Executed> {
-    core.space.admit(false)?;
+    disk.space.admit(false)?;
     let mut admitted = None;
     let step = match convert::required(request.step, "step")? {
         Step::Check(_) => RestoreStep::Check,
@@ -29,15 +32,15 @@ pub(in crate::node::service) async fn serve(
             let records = Record::decode_all(&encoded)
                 .map_err(|error| error.into_kind(Kind::InvalidArgument))?;
             kv::named(
-                core.state().layout()?,
+                cluster.state().layout()?,
                 request.partition,
                 records.iter().map(|record| record.key),
             )?;
             for record in &records {
-                core.config.limits.check_key(record.key)?;
-                core.config.limits.check_value(record.value)?;
+                options.limits.check_key(record.key)?;
+                options.limits.check_value(record.value)?;
             }
-            admitted = core.storage.admit(encoded.len() + records.len() * RECORD)?;
+            admitted = disk.storage.admit(encoded.len() + records.len() * RECORD)?;
             RestoreStep::Records(encoded)
         }
     };
@@ -46,7 +49,7 @@ pub(in crate::node::service) async fn serve(
     match replica.write(command, Box::new((room, admitted))).await {
         Ok(Outcome::Found(open)) => {
             let result = Some(executed::Result::Found(open));
-            Ok(core.executed(result))
+            Ok(cluster.executed(result))
         }
         Ok(_) => Err(Error::internal("unexpected outcome of a restore")),
         Err(error) if error.kind() == Kind::Conflict => {

@@ -8,8 +8,9 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
-use crate::node::context::Core;
-use crate::node::pinned_views::lost;
+use crate::node::context::ClusterView;
+use crate::node::host::Host;
+use crate::node::pinned_views::{PinnedViews, lost};
 use crate::node::service::kv;
 use crate::partition::Summary;
 use crate::rpc::convert;
@@ -21,18 +22,20 @@ use crate::types::{Error, Kind, NodeId, Result};
 pub(super) const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// Runs a step at the node that it names.
-pub(super) fn send(
-    core: &Core,
+pub(super) fn send<'a>(
+    cluster: &'a ClusterView,
+    host: &'a Host,
+    backups: &'a PinnedViews,
     request: message::Backup,
     timeout: Duration,
-) -> BoxFuture<'_, Result<BackupReply>> {
+) -> BoxFuture<'a, Result<BackupReply>> {
     let (cut, node) = (request.cut, NodeId(request.node));
     let sent = async move {
-        if node != core.node {
-            if !core.state().members.contains_key(&node) {
+        if node != cluster.node {
+            if !cluster.state().members.contains_key(&node) {
                 return Err(lost());
             }
-            return core
+            return cluster
                 .pool
                 .node(node)
                 .call(request.into(), timeout)
@@ -41,12 +44,12 @@ pub(super) fn send(
                 .try_into();
         }
         match convert::required(request.step, "step")? {
-            Step::Read(asked) => return read(core, cut, asked).await,
-            Step::Confirm(_) => return confirm(core, cut).await,
-            Step::Pin(asked) => pin(core, cut, asked).await?,
-            Step::Resolve(commits) => resolve(core, cut, commits).await?,
-            Step::Keep(true) => core.pinned.with(cut, |_| ())?,
-            Step::Keep(false) => core.pinned.release(cut),
+            Step::Read(asked) => return read(cluster, host, backups, cut, asked).await,
+            Step::Confirm(_) => return confirm(backups, cut).await,
+            Step::Pin(asked) => pin(cluster, host, backups, cut, asked).await?,
+            Step::Resolve(commits) => resolve(host, backups, cut, commits).await?,
+            Step::Keep(true) => backups.with(cut, |_| ())?,
+            Step::Keep(false) => backups.release(cut),
             Step::Begin(_) => return Err(Error::internal("a begin cannot be forwarded")),
         }
         Ok(BackupReply::default())
@@ -59,57 +62,69 @@ pub(super) fn send(
     .boxed()
 }
 
-async fn pin(core: &Core, cut: u64, asked: message::PinViews) -> Result<()> {
+async fn pin(
+    cluster: &ClusterView,
+    host: &Host,
+    backups: &PinnedViews,
+    cut: u64,
+    asked: message::PinViews,
+) -> Result<()> {
     let until = Instant::now() + Duration::from_millis(asked.pause_ms.into()).min(LONGEST_PAUSE);
-    core.pinned.open(cut)?;
+    backups.open(cut)?;
     let mut pinning = FuturesUnordered::new();
     for number in asked.partitions {
-        let partition = kv::named(core.state().layout()?, number, std::iter::empty())?;
-        pinning.push(core.host.replica(partition).ok_or_else(lost)?.pin(until));
+        let partition = kv::named(cluster.state().layout()?, number, std::iter::empty())?;
+        pinning.push(host.replica(partition).ok_or_else(lost)?.pin(until));
     }
     while let Some(pinned) = pinning.next().await {
         let pinned = pinned?;
-        core.pinned.with(cut, |views| views.pinned.push(pinned))?;
+        backups.with(cut, |views| views.pinned.push(pinned))?;
     }
     Ok(())
 }
 
-async fn confirm(core: &Core, cut: u64) -> Result<BackupReply> {
-    let pinned = core.pinned.with(cut, |views| std::mem::take(&mut views.pinned))?;
+async fn confirm(backups: &PinnedViews, cut: u64) -> Result<BackupReply> {
+    let pinned = backups.with(cut, |views| std::mem::take(&mut views.pinned))?;
     let mut confirming: FuturesUnordered<_> =
         pinned.into_iter().map(|view| view.confirm()).collect();
     let mut summaries = Vec::<Summary>::new();
     while let Some(confirmed) = confirming.next().await {
         let (export, summary) = confirmed?;
-        core.pinned.with(cut, |views| views.confirmed.push(export))?;
+        backups.with(cut, |views| views.confirmed.push(export))?;
         summaries.push(summary);
     }
     let summaries = postcard::to_stdvec(&summaries).map_err(malformed)?.into();
     Ok(BackupReply { summaries, ..BackupReply::default() })
 }
 
-async fn resolve(core: &Core, cut: u64, commits: Bytes) -> Result<()> {
+async fn resolve(host: &Host, backups: &PinnedViews, cut: u64, commits: Bytes) -> Result<()> {
     let commits: Vec<AttemptId> = postcard::from_bytes(&commits).map_err(malformed)?;
-    let views = core.pinned.with(cut, |views| std::mem::take(&mut views.confirmed))?;
+    let views = backups.with(cut, |views| std::mem::take(&mut views.confirmed))?;
     let resolve = move || views.into_iter().map(|view| view.resolved(&commits)).collect();
-    let resolved = core.host.reads.lookups.read(resolve).await?;
-    core.pinned.with(cut, |views| views.confirmed = resolved)
+    let resolved = host.reads.lookups.read(resolve).await?;
+    backups.with(cut, |views| views.confirmed = resolved)
 }
 
-async fn read(core: &Core, cut: u64, asked: message::ReadBlock) -> Result<BackupReply> {
-    let partition = kv::named(core.state().layout()?, asked.partition, std::iter::empty())?;
-    let view = core.pinned.with(cut, |views| {
+async fn read(
+    cluster: &ClusterView,
+    host: &Host,
+    backups: &PinnedViews,
+    cut: u64,
+    asked: message::ReadBlock,
+) -> Result<BackupReply> {
+    let partition = kv::named(cluster.state().layout()?, asked.partition, std::iter::empty())?;
+    let view = backups.with(cut, |views| {
         views.confirmed.iter().find(|view| view.partition() == partition).cloned()
     })?;
     let view = view.ok_or_else(lost)?;
-    let replica = core.host.replica(partition).filter(|replica| view.is_of(replica.id()));
-    let read = core.host.reads.scans.read(move || view.block(&asked.start)).await;
+    let replica = host.replica(partition).filter(|replica| view.is_of(replica.id()));
+    let read = host.reads.scans.read(move || view.block(&asked.start)).await;
     let (block, next) = read.map_err(|error| {
-        core.pinned.release(cut);
+        backups.release(cut);
         let Some(replica) = replica else { return lost().because(error) };
         // If another replica can take over, the client's retry finds the view lost and starts over.
         replica.group().found_damaged(&error);
-        kv::damaged(core, &replica, error)
+        kv::damaged(cluster, host, &replica, error)
     })?;
     let crate::backup::Totals { keys, bytes, omitted } = block.totals;
     Ok(BackupReply {

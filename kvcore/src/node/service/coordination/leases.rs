@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 
-use crate::node::context::Core;
+use crate::node::context::{Disk, KvService};
 use crate::node::service::transactions::participant;
 use crate::partition::{Attaching, LeaseState, Replica};
 use crate::rpc::convert;
@@ -27,13 +27,13 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes calls, and returns their results by lease, or else the first error. Leases that have ended are left out.
 fn call_all(
-    core: &Core,
+    service: &KvService,
     calls: Vec<(LeaseId, Action)>,
 ) -> BoxFuture<'_, Result<BTreeMap<LeaseId, executed::Result>>> {
-    let timeout = core.config.timers.for_network(TIMEOUT);
+    let timeout = service.cluster.timers.for_network(TIMEOUT);
     let answers = stream::iter(calls).map(move |(lease, action)| {
         let operation = convert::coordinate(convert::lease_call(lease, action));
-        participant::send(core, operation, timeout).map(move |answer| (lease, answer))
+        participant::send(service, operation, timeout).map(move |answer| (lease, answer))
     });
     let all = answers.buffer_unordered(AT_ONCE).collect::<Vec<_>>().map(|answers| {
         let mut results = BTreeMap::new();
@@ -56,7 +56,7 @@ fn call_all(
 /// Prepares a leader's writes under leases. The guards must be kept until their command has left the log's queue. `None`
 /// if a lease has ended.
 pub(in crate::node::service) async fn attach(
-    core: &Core,
+    service: &KvService,
     replica: &Replica,
     expiries: &mut Expiries,
 ) -> Result<Option<Vec<Attaching>>> {
@@ -67,19 +67,19 @@ pub(in crate::node::service) async fn attach(
     expiries.term = replica.term()?;
     let guards = leases.iter().map(|lease| replica.begin_attaching(*lease)).collect();
     let attach = Action::Attach(replica.partition().0.into());
-    let alive = call_all(core, leases.iter().map(|lease| (*lease, attach)).collect()).await?;
+    let alive = call_all(service, leases.iter().map(|lease| (*lease, attach)).collect()).await?;
     Ok((alive.len() == leases.len()).then_some(guards))
 }
 
 /// The remaining times of those leases that are alive.
 pub(super) async fn remaining(
-    core: &Core,
+    service: &KvService,
     mut leases: BTreeSet<LeaseId>,
     wanted: Consistency,
 ) -> Result<BTreeMap<LeaseId, Duration>> {
-    let (layout, mut local) = (core.state().layout()?.clone(), BTreeMap::new());
+    let (layout, mut local) = (service.cluster.state().layout()?.clone(), BTreeMap::new());
     leases.retain(|lease| {
-        let home = core
+        let home = service
             .host
             .replica(lease.home(&layout))
             .filter(|it| wanted == Consistency::Stale && it.group().votes());
@@ -90,15 +90,15 @@ pub(super) async fn remaining(
     });
     let calls = leases.into_iter().map(|lease| (lease, Action::Describe(true))).collect();
     let times =
-        call_all(core, calls).await?.into_iter().filter_map(|(lease, result)| match result {
+        call_all(service, calls).await?.into_iter().filter_map(|(lease, result)| match result {
             executed::Result::LeaseMs(ms) => Some((lease, Duration::from_millis(ms))),
             _ => None,
         });
     Ok(times.chain(local).collect())
 }
 
-async fn step(core: &Core, replica: &Replica, lease: LeaseId, step: LeaseStep) -> Result<Outcome> {
-    core.space.admit(true)?;
+async fn step(disk: &Disk, replica: &Replica, lease: LeaseId, step: LeaseStep) -> Result<Outcome> {
+    disk.space.admit(true)?;
     replica.submit(Coordination::Lease(lease, step)).await?.into_result()
 }
 
@@ -111,16 +111,16 @@ async fn alive(replica: &Replica, lease: LeaseId) -> Result<(u64, BTreeSet<Parti
 
 /// Serves an action other than a grant, as the leader.
 pub(super) async fn serve(
-    core: &Core,
+    service: &KvService,
     replica: &Replica,
     lease: LeaseId,
     action: Action,
 ) -> Result<executed::Result> {
     match action {
         Action::Renew(_) | Action::GrantMs(_) => {
-            let renewed = step(core, replica, lease, LeaseStep::Renew).await?;
+            let renewed = step(&service.disk, replica, lease, LeaseStep::Renew).await?;
             return convert::required(
-                convert::executed(renewed, core.state().epoch())?.result,
+                convert::executed(renewed, service.cluster.state().epoch())?.result,
                 "result",
             );
         }
@@ -131,21 +131,21 @@ pub(super) async fn serve(
         Action::Attach(partition) => {
             let partition = PartitionId(partition as u16);
             if !alive(replica, lease).await?.1.contains(&partition) {
-                step(core, replica, lease, LeaseStep::Attach(partition)).await?;
+                step(&service.disk, replica, lease, LeaseStep::Attach(partition)).await?;
             }
         }
         Action::Release(_) => {
-            core.space.admit(true)?;
-            replica.release_lease(lease, &core.expiry).await?;
+            service.disk.space.admit(true)?;
+            replica.release_lease(lease, &service.expiry).await?;
         }
-        Action::Revoke(_) => end(core, replica, lease, LeaseStep::Revoke).await?,
+        Action::Revoke(_) => end(service, replica, lease, LeaseStep::Revoke).await?,
     }
     Ok(executed::Result::Found(true))
 }
 
 /// Ends a lease with `Revoke` or `Expire`, at its home, and deletes its keys. It can be repeated after any failure.
 pub(super) async fn end(
-    core: &Core,
+    service: &KvService,
     replica: &Replica,
     lease: LeaseId,
     how: LeaseStep,
@@ -156,15 +156,15 @@ pub(super) async fn end(
         Err(error) => Err(error),
     };
     if replica.lease_state(lease).is_none_or(|state| state.deadline.is_some()) {
-        if !ended(step(core, replica, lease, how).await)? {
+        if !ended(step(&service.disk, replica, lease, how).await)? {
             return Ok(());
         }
-        core.leases_expired.fetch_add((how == LeaseStep::Expire).into(), Ordering::Relaxed);
+        service.leases_expired.fetch_add((how == LeaseStep::Expire).into(), Ordering::Relaxed);
     }
     if let Some(LeaseState { deadline: None, partitions, .. }) = replica.lease_state(lease) {
         let calls = partitions.iter().map(|partition| (lease, Action::Release(partition.0.into())));
-        call_all(core, calls.collect()).await?;
-        ended(step(core, replica, lease, LeaseStep::Forget).await)?;
+        call_all(service, calls.collect()).await?;
+        ended(step(&service.disk, replica, lease, LeaseStep::Forget).await)?;
     }
     Ok(())
 }

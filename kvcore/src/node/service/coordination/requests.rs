@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::leases;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, Disk, KvService};
+use crate::node::host::Host;
 use crate::node::service::kv::{self, RECORD};
 use crate::partition::{Expires, Polled, Replica, Subscribed};
 use crate::rpc::convert;
@@ -16,6 +17,7 @@ use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::{self, execute, executed};
 use crate::rpc::operation::weight;
+use crate::types::config::NodeOptions;
 use crate::types::expiry::{LeaseId, Ttl, check_renewed_ttl, check_ttl};
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{
@@ -75,7 +77,7 @@ pub(in crate::node::service) fn partition_of(
 
 /// Serves a request, as the leader.
 pub(in crate::node::service) async fn serve(
-    core: &Core,
+    service: &KvService,
     replica: &Arc<Replica>,
     mut execute: message::Execute,
     room: Room,
@@ -87,43 +89,55 @@ pub(in crate::node::service) async fn serve(
         return Err(Error::internal("the operation is not one of coordination"));
     };
     let result = match step {
-        Step::Subscribe(request) => subscribe(core, replica, request, Owner(execute.owner)).await,
-        Step::Poll(request) => poll(core, replica, request, timeout).await,
+        Step::Subscribe(request) => {
+            subscribe(
+                &service.cluster,
+                &service.disk,
+                &service.options,
+                replica,
+                request,
+                Owner(execute.owner),
+            )
+            .await
+        }
+        Step::Poll(request) => poll(&service.host, replica, request, timeout).await,
         Step::Lease(message::LeaseCall { lease, action: Some(action) })
             if !matches!(action, Action::GrantMs(_)) =>
         {
-            leases::serve(core, replica, LeaseId(*lease), *action).await
+            leases::serve(service, replica, LeaseId(*lease), *action).await
         }
         _ => {
             // Like a delete, a renewal is admitted when space is low: otherwise every lock would be lost.
             let renews = matches!(step, Step::SetTtl(_));
-            core.space.admit(renews)?;
+            service.disk.space.admit(renews)?;
             let growth = weight(&execute) + 4 * RECORD;
-            let held = Box::new((room, if renews { None } else { core.storage.admit(growth)? }));
+            let held =
+                Box::new((room, if renews { None } else { service.disk.storage.admit(growth)? }));
             let outcome =
                 replica.write_or_acquire(Command::try_from(execute)?, held, timeout).await?;
-            return convert::executed(outcome, core.state().epoch());
+            return convert::executed(outcome, service.cluster.state().epoch());
         }
     };
-    let result = Some(result.map_err(|error| kv::damaged(core, replica, error))?);
-    Ok(core.executed(result))
+    let result =
+        Some(result.map_err(|error| kv::damaged(&service.cluster, &service.host, replica, error))?);
+    Ok(service.cluster.executed(result))
 }
 
 /// Reads the TTLs of keys, at any replica that is fresh enough.
 pub(in crate::node::service) async fn read_ttls(
-    core: &Core,
+    service: &KvService,
     replica: &Arc<Replica>,
     keys: Vec<Bytes>,
     wanted: Consistency,
 ) -> Result<executed::Result> {
     let (moment, _) = replica.moment(&keys, wanted).await?;
     let read = move || keys.iter().map(|key| moment.expiry(key)).collect::<Result<Vec<_>>>();
-    let found = core.host.reads.lookups.read(read).await?;
+    let found = service.host.reads.lookups.read(read).await?;
     let named = found.iter().filter_map(|found| match found {
         Some((_, Some(Expires::With(lease)))) => Some(*lease),
         _ => None,
     });
-    let leases = leases::remaining(core, named.collect::<BTreeSet<_>>(), wanted).await?;
+    let leases = leases::remaining(service, named.collect::<BTreeSet<_>>(), wanted).await?;
     let ttls = found.into_iter().map(|found| {
         let Some((revision, expires)) = found else { return message::KeyTtl::default() };
         let remaining = expires.map(|expires| match expires {
@@ -136,36 +150,39 @@ pub(in crate::node::service) async fn read_ttls(
 }
 
 /// One partition's part of the history. It shrinks as partitions split.
-pub(super) fn journal_bytes(core: &Core) -> u64 {
-    let total = match core.config.data_dir {
+pub(super) fn journal_bytes(cluster: &ClusterView, options: &NodeOptions) -> u64 {
+    let total = match options.data_dir {
         Some(_) => JOURNAL_BYTES,
-        None => JOURNAL_BYTES.min(core.config.storage.memory_limit / MEMORY_SHARE),
+        None => JOURNAL_BYTES.min(options.storage.memory_limit / MEMORY_SHARE),
     };
-    let partitions = core.state().layout().map_or(1, |layout| layout.count());
+    let partitions = cluster.state().layout().map_or(1, |layout| layout.count());
     (total / u64::from(partitions)).clamp(LEAST_JOURNAL, LARGEST_JOURNAL)
 }
 
 async fn subscribe(
-    core: &Core,
+    cluster: &ClusterView,
+    disk: &Disk,
+    options: &NodeOptions,
     replica: &Replica,
     request: &message::Subscribe,
     owner: Owner,
 ) -> Result<executed::Result> {
     let filter = convert::required(request.filter.clone(), "filter")?.into();
-    let Subscribed { position, revision, oldest } =
-        replica.subscribe(&filter, owner, journal_bytes(core), || core.space.admit(true)).await?;
-    let cluster = convert::cluster_bytes(Some(core.cluster));
+    let Subscribed { position, revision, oldest } = replica
+        .subscribe(&filter, owner, journal_bytes(cluster, options), || disk.space.admit(true))
+        .await?;
+    let cluster = convert::cluster_bytes(Some(cluster.id));
     Ok(executed::Result::Subscribed(message::Subscribed { position, revision, oldest, cluster }))
 }
 
 async fn poll(
-    core: &Core,
+    host: &Host,
     replica: &Replica,
     request: &mut message::Poll,
     timeout: Duration,
 ) -> Result<executed::Result> {
     // A leader that is cut off would report no changes while another one applies them.
-    if !replica.group().has_working_leader() || core.stopping.load(Ordering::Acquire) {
+    if !replica.group().has_working_leader() || host.stopping.load(Ordering::Acquire) {
         return Err(Error::new(
             Kind::Unavailable,
             "the partition's leader has no quorum or is stopping",

@@ -10,7 +10,8 @@ use tokio::time::MissedTickBehavior;
 
 use super::leases;
 use super::requests::journal_bytes;
-use crate::node::context::Core;
+use crate::node::context::{Disk, KvService};
+use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::types::coordination::LeaseStep;
 use crate::types::expiry::LeaseId;
@@ -35,7 +36,7 @@ enum Job {
 }
 
 /// Runs until it is dropped.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(service: &KvService) {
     let (mut jobs, mut running) = (FuturesUnordered::new(), BTreeSet::new());
     let mut ticks = tokio::time::interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -48,11 +49,11 @@ pub(crate) async fn run(core: Arc<Core>) {
                 continue;
             }
         }
-        if core.state().level < level::COORDINATION {
+        if service.cluster.state().level < level::COORDINATION {
             continue;
         }
-        let history = journal_bytes(&core);
-        for replica in core.host.replicas().iter() {
+        let history = journal_bytes(&service.cluster, &service.options);
+        for replica in service.host.replicas().iter() {
             let partition = replica.partition();
             for job in due(replica, history) {
                 let busy = || {
@@ -63,7 +64,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 if (!matches!(job, Job::Lease(_)) || busy() < 2 * LEASES)
                     && running.insert((partition, job))
                 {
-                    jobs.push(work(&core, replica.clone(), job, TIMEOUT));
+                    jobs.push(work(service, replica.clone(), job, TIMEOUT));
                 }
             }
         }
@@ -90,18 +91,20 @@ fn due(replica: &Replica, history: u64) -> Vec<Job> {
 }
 
 async fn work(
-    core: &Core,
+    service: &KvService,
     replica: Arc<Replica>,
     job: Job,
     timeout: Duration,
 ) -> (PartitionId, Job) {
     let work = async {
-        core.space.admit(true)?;
+        service.disk.space.admit(true)?;
         match job {
-            Job::Keys => replica.expire_keys(&core.expiry).await,
+            Job::Keys => replica.expire_keys(&service.expiry).await,
             Job::Subscriptions => replica.end_unused_subscriptions().await,
-            Job::History => replica.limit_history(journal_bytes(core)).await,
-            Job::Lease(lease) => leases::end(core, &replica, lease, LeaseStep::Expire).await,
+            Job::History => {
+                replica.limit_history(journal_bytes(&service.cluster, &service.options)).await
+            }
+            Job::Lease(lease) => leases::end(service, &replica, lease, LeaseStep::Expire).await,
         }
     };
     let (done, partition): (Result<Result<()>, _>, _) =
@@ -113,8 +116,8 @@ async fn work(
 }
 
 /// The replicas that lead here and may have deadlines.
-fn with_deadlines(core: &Core) -> Vec<Arc<Replica>> {
-    let replicas = core.host.replicas();
+fn with_deadlines(host: &Host) -> Vec<Arc<Replica>> {
+    let replicas = host.replicas();
     replicas
         .iter()
         .filter(|replica| replica.has_deadlines() && replica.group().leads())
@@ -123,13 +126,13 @@ fn with_deadlines(core: &Core) -> Vec<Arc<Replica>> {
 }
 
 /// Expires what became due while the node was down, so that a process that runs only briefly does not see it.
-pub(crate) async fn after_start(core: &Core) {
+pub(crate) async fn after_start(service: &KvService) {
     // On a fixed port, holders of leases in other processes may be about to renew.
-    let reachable = core.config.listen_address().is_ok_and(|address| address.port() != 0);
-    let replicas = core.host.replicas();
+    let reachable = service.options.listen_address().is_ok_and(|address| address.port() != 0);
+    let replicas = service.host.replicas();
     let alone = replicas
         .iter()
-        .filter(|replica| core.state().members.len() == 1 && replica.group().leads());
+        .filter(|replica| service.cluster.state().members.len() == 1 && replica.group().leads());
     let all: FuturesUnordered<_> = alone
         .map(|replica| async move {
             if replica.catch_up().await.is_ok() && replica.has_deadlines() {
@@ -139,7 +142,7 @@ pub(crate) async fn after_start(core: &Core) {
                     .map(Job::Lease)
                     .chain([Job::Keys]);
                 let jobs: FuturesUnordered<_> =
-                    jobs.map(|job| work(core, replica.clone(), job, START_TIMEOUT)).collect();
+                    jobs.map(|job| work(service, replica.clone(), job, START_TIMEOUT)).collect();
                 jobs.count().await;
             }
         })
@@ -148,10 +151,10 @@ pub(crate) async fn after_start(core: &Core) {
 }
 
 /// Logs the time, which would otherwise be lost if the machine reboots, and sends watchers elsewhere.
-pub(crate) async fn before_stop(core: &Core) {
-    core.host.replicas().iter().for_each(|replica| replica.end_polls());
-    if core.space.admit(true).is_ok() {
-        let replicas = with_deadlines(core);
+pub(crate) async fn before_stop(host: &Host, disk: &Disk) {
+    host.replicas().iter().for_each(|replica| replica.end_polls());
+    if disk.space.admit(true).is_ok() {
+        let replicas = with_deadlines(host);
         let ticks: FuturesUnordered<_> = replicas.iter().map(|replica| replica.tick()).collect();
         drop(tokio::time::timeout(STOP_TIMEOUT, ticks.count()).await);
     }

@@ -19,7 +19,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use super::kv;
 use super::transactions::participant;
 use crate::backup::Record;
-use crate::node::context::Core;
+use crate::node::context::{ClusterView, KvService};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
@@ -34,7 +34,7 @@ const AT_ONCE: usize = 64;
 /// The partition that a request names.
 #[derive(Clone, Copy)]
 struct Named<'a> {
-    core: &'a Core,
+    service: &'a KvService,
     layout: &'a Layout,
     partition: PartitionId,
     timeout: Duration,
@@ -42,14 +42,14 @@ struct Named<'a> {
 
 /// Serves a valid request. The answer names the leaves, so that the caller can address them.
 pub(super) async fn run(
-    core: &Core,
+    service: &KvService,
     layout: &Layout,
     partition: PartitionId,
     execute: message::Execute,
     room: Room,
     timeout: Duration,
 ) -> Result<message::Executed> {
-    let named = Named { core, layout, partition, timeout };
+    let named = Named { service, layout, partition, timeout };
     let leaf = match &execute.operation {
         // A retry must reach the leaf that has the first answer, although it may have fewer keys.
         Some(Operation::Batch(_)) => {
@@ -63,20 +63,24 @@ pub(super) async fn run(
     let result = match (leaf, execute.operation) {
         (Some(leaf), operation) => {
             let execute = message::Execute { operation, ..execute };
-            kv::at_leaf(core, leaf, execute, room, timeout).boxed().await?.result
+            kv::at_leaf(service, leaf, execute, room, timeout).boxed().await?.result
         }
         (None, Some(operation)) => named.serve(operation, &room).await?,
         (None, None) => None,
     };
     let leaves = layout.leaves_of(partition).map(|leaf| leaf.0.into()).collect();
-    Ok(message::Executed { leaves, ..core.executed(result) })
+    Ok(message::Executed { leaves, ..service.cluster.executed(result) })
 }
 
 /// Turns a batch into a transaction if some of its keys belong to other leaves than the one that executes it.
-pub(super) fn commit_if_spread(core: &Core, leaf: PartitionId, execute: &mut message::Execute) {
+pub(super) fn commit_if_spread(
+    cluster: &ClusterView,
+    leaf: PartitionId,
+    execute: &mut message::Execute,
+) {
     if let Some(Operation::Batch(batch)) = &mut execute.operation
         && batch.partition != u32::from(leaf.0)
-        && let state = core.state()
+        && let state = cluster.state()
         && !batch.changes.iter().all(|change| state.table.layout.holds(leaf, &change.key))
     {
         let writes = std::mem::take(&mut batch.changes);
@@ -111,7 +115,7 @@ impl<'a> Named<'a> {
     /// Runs operations concurrently, and returns their results in order.
     fn send(self, operations: Vec<Operation>) -> BoxFuture<'a, Result<Vec<executed::Result>>> {
         let sent = stream::iter(operations).map(move |operation| {
-            participant::send(self.core, operation, self.timeout)
+            participant::send(self.service, operation, self.timeout)
                 .map(|executed| executed?.result.ok_or_else(unexpected))
         });
         sent.buffered(AT_ONCE).try_collect().boxed()

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use super::requests::admit_part;
 use super::{participant, trace_step};
-use crate::node::context::Core;
+use crate::node::context::KvService;
+use crate::node::outbox::Outbox;
 use crate::node::service::coordination::leases;
 use crate::partition::{Attaching, Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
@@ -36,7 +37,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(32);
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
 
 struct Coordinator<'a> {
-    core: &'a Core,
+    service: &'a KvService,
     replica: &'a Replica,
     /// The client's command, with only the home partition's part.
     command: Command,
@@ -57,7 +58,7 @@ struct Coordinator<'a> {
 /// # Errors
 /// `Unavailable` if a partition could not prepare; `StorageFull`, `Overloaded`, `Timeout`. Refusals are outcomes.
 pub(super) async fn commit(
-    core: &Core,
+    service: &KvService,
     replica: &Replica,
     mut command: Command,
     room: Room,
@@ -66,7 +67,7 @@ pub(super) async fn commit(
     let Mutation::Commit { part, priority, .. } = &mut command.mutation else {
         return Err(Error::internal("the command is not a commit"));
     };
-    let (begun, layout) = (Instant::now(), core.state().layout()?.clone());
+    let (begun, layout) = (Instant::now(), service.cluster.state().layout()?.clone());
     if !layout.is_leaf(replica.partition()) {
         return Err(Error::sealed());
     }
@@ -77,9 +78,9 @@ pub(super) async fn commit(
     let (placement, mut others) = (placement.collect(), part.split(&layout));
     *part = others.remove(&replica.partition()).unwrap_or_default();
     let mut coordinator = Coordinator {
-        core,
+        service,
         replica,
-        held: Arc::new((room, admit_part(core, part)?)),
+        held: Arc::new((room, admit_part(&service.disk, part)?)),
         priority: priority.unwrap_or_else(|| replica.new_priority()),
         command,
         others,
@@ -96,7 +97,7 @@ pub(super) async fn commit(
         if !matches!(outcome, Ok(Outcome::Contended)) || left.is_zero() {
             break outcome;
         }
-        core.outbox.contended.fetch_add(1, Ordering::Relaxed);
+        service.outbox.contended.fetch_add(1, Ordering::Relaxed);
         coordinator.reserve(true, left.min(2 * TURN_WAIT)).await;
         tokio::time::sleep(pause.min(left / 4)).await;
         pause = LONGEST_PAUSE.min(2 * pause);
@@ -117,7 +118,7 @@ impl Coordinator<'_> {
         if let Mutation::Commit { part, .. } = &mut self.command.mutation
             && !part.expiries.is_empty()
         {
-            let attach = leases::attach(self.core, self.replica, &mut part.expiries);
+            let attach = leases::attach(self.service, self.replica, &mut part.expiries);
             let attached = tokio::time::timeout(left, attach)
                 .await
                 .unwrap_or_else(|_| Err(Error::new(Kind::Timeout, "timed out checking a lease")));
@@ -141,8 +142,12 @@ impl Coordinator<'_> {
         let running = self.replica.coordinate();
         let attempt = running.attempt;
         let writes = self.others.iter().map(|(to, part)| (*to, !part.writes.is_empty())).collect();
-        let mut cleanup =
-            Cleanup { core: self.core, running: Some(running), writes, state: State::Aborted };
+        let mut cleanup = Cleanup {
+            outbox: &self.service.outbox,
+            running: Some(running),
+            writes,
+            state: State::Aborted,
+        };
         trace_step("begun");
         let votes = match self.prepare(attempt, &mut cleanup).await? {
             None => return Ok(Outcome::Contended),
@@ -174,14 +179,14 @@ impl Coordinator<'_> {
         attempt: AttemptId,
         cleanup: &mut Cleanup<'_>,
     ) -> Result<Option<Votes>> {
-        let (core, priority, deadline) = (self.core, Some(self.priority), self.deadline);
+        let (service, priority, deadline) = (self.service, Some(self.priority), self.deadline);
         let seconds = self.others.values().map(Part::weight).sum::<usize>() / BYTES_PER_SECOND;
         let longest =
-            core.config.timers.for_network(VOTE_TIMEOUT) + Duration::from_secs(seconds as u64);
+            service.cluster.timers.for_network(VOTE_TIMEOUT) + Duration::from_secs(seconds as u64);
         let asked = self.others.clone().into_iter().map(|(to, part)| async move {
             let timeout = deadline.saturating_duration_since(Instant::now()).min(longest);
             let prepare = Mutation::Prepare { attempt, part };
-            (to, participant::ask(core, to, &prepare, priority, timeout).await)
+            (to, participant::ask(service, to, &prepare, priority, timeout).await)
         });
         let mut votes = stream::iter(asked).buffer_unordered(AT_ONCE);
         let mut results = BTreeMap::<PartitionId, std::vec::IntoIter<Written>>::new();
@@ -249,7 +254,7 @@ impl Coordinator<'_> {
     /// Waits for this transaction's turn at the contended partitions, or gives it up. Failures only cost fairness.
     async fn reserve(&self, wanted: bool, timeout: Duration) {
         let Mutation::Commit { part: own, .. } = &self.command.mutation else { return };
-        let (core, nothing) = (self.core, Part::default());
+        let (service, nothing) = (self.service, Part::default());
         let requests: Vec<_> = (self.contended.iter())
             .map(|to| {
                 let part = if wanted { self.others.get(to).unwrap_or(own) } else { &nothing };
@@ -257,7 +262,7 @@ impl Coordinator<'_> {
             })
             .collect();
         let sent = stream::iter(requests).for_each_concurrent(AT_ONCE, |request| async move {
-            drop(participant::send(core, request, timeout).await);
+            drop(participant::send(service, request, timeout).await);
         });
         drop(tokio::time::timeout(timeout, sent).await);
     }
@@ -283,7 +288,7 @@ enum State {
 
 /// Queues the steps that release the participants when an attempt ends, also if its request is cancelled.
 struct Cleanup<'a> {
-    core: &'a Core,
+    outbox: &'a Outbox,
     running: Option<Coordinating>,
     /// The participants that may hold locks, and whether they have writes.
     writes: BTreeMap<PartitionId, bool>,
@@ -300,7 +305,7 @@ impl Drop for Cleanup<'_> {
                 State::Committed => (participant, Step::Resolve { attempt, commit: writes }),
                 State::Unknown => (attempt.home, Step::Inquire(attempt, participant)),
             };
-            self.core.outbox.push(to, step);
+            self.outbox.push(to, step);
         }
     }
 }

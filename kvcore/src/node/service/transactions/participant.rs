@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use super::requests::admit_part;
 use super::trace_step;
-use crate::node::context::Core;
+use crate::node::context::KvService;
 use crate::node::outbox;
 use crate::node::service::coordination::leases;
 use crate::node::service::kv;
@@ -20,14 +20,14 @@ use crate::types::{Budget, Command, Error, Kind, Mutation, Outcome, PartitionId,
 
 /// Runs an operation at a partition's leader, once. Boxed, because the coordinator itself runs inside `kv::run`.
 pub(in crate::node::service) fn send(
-    core: &Core,
+    service: &KvService,
     operation: execute::Operation,
     timeout: Duration,
 ) -> BoxFuture<'_, Result<message::Executed>> {
     async move {
         let execute = message::Execute { operation: Some(operation), ..Default::default() };
         // The request that caused this one counts it, and its answer, in the node's budget.
-        let run = kv::run(core, execute, Budget::new(usize::MAX).take(0)?, timeout);
+        let run = kv::run(service, execute, Budget::new(usize::MAX).take(0)?, timeout);
         tokio::time::timeout(timeout, run).await.unwrap_or_else(|_| {
             Err(Error::new(Kind::Timeout, "timed out waiting for another partition"))
         })
@@ -37,7 +37,7 @@ pub(in crate::node::service) fn send(
 
 /// Has a partition apply a `Prepare` or `Complete`. It never retries: an attempt must prepare at most once.
 pub(super) async fn ask(
-    core: &Core,
+    service: &KvService,
     partition: PartitionId,
     mutation: &Mutation,
     priority: Option<Priority>,
@@ -49,7 +49,7 @@ pub(super) async fn ask(
         priority: priority.map(Into::into),
         expiries: mutation.expiries().map(convert::expiries_to_wire).unwrap_or_default(),
     };
-    match send(core, execute::Operation::Participate(request), timeout).await?.result {
+    match send(service, execute::Operation::Participate(request), timeout).await?.result {
         Some(executed::Result::Participated(outcome)) => {
             postcard::from_bytes(&outcome).map_err(malformed)
         }
@@ -59,7 +59,7 @@ pub(super) async fn ask(
 
 /// Serves such a request, as the leader.
 pub(super) async fn serve(
-    core: &Core,
+    service: &KvService,
     replica: &Replica,
     request: message::Participate,
     room: Room,
@@ -73,13 +73,13 @@ pub(super) async fn serve(
                 return Err(Error::sealed());
             }
             part.expiries = convert::expiries(&request.expiries);
-            core.config.limits.check_transaction(part)?;
-            kv::named(core.state().layout()?, request.partition, kv::keys(part))?;
-            match leases::attach(core, replica, &mut part.expiries).await? {
+            service.options.limits.check_transaction(part)?;
+            kv::named(service.cluster.state().layout()?, request.partition, kv::keys(part))?;
+            match leases::attach(service, replica, &mut part.expiries).await? {
                 Some(guards) => attaching = guards,
                 None => return reply(&Outcome::CheckFailed { check: LEASE_CHECK, revision: None }),
             }
-            (admit_part(core, part)?, "prepare_received", "prepare_applied")
+            (admit_part(&service.disk, part)?, "prepare_received", "prepare_applied")
         }
         // Always admitted, because it releases locks.
         Mutation::Complete { steps } if steps.len() <= outbox::BATCH => {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{coordinator, participant};
-use crate::node::context::Core;
+use crate::node::context::{Disk, KvService};
 use crate::node::service::kv::RECORD;
 use crate::partition::Replica;
 use crate::rpc::convert;
@@ -13,7 +13,7 @@ use crate::types::{Change, Command, Owner, Result, Room};
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::node::service) async fn transact(
-    core: &Core,
+    service: &KvService,
     replica: &Replica,
     execute: message::Execute,
     room: Room,
@@ -21,7 +21,7 @@ pub(in crate::node::service) async fn transact(
 ) -> Result<message::Executed> {
     let result = match execute.operation {
         Some(execute::Operation::Participate(step)) => {
-            Some(participant::serve(core, replica, step, room).await?)
+            Some(participant::serve(service, replica, step, room).await?)
         }
         Some(execute::Operation::Reserve(reserve)) => {
             let commit = convert::required(reserve.commit, "commit")?;
@@ -35,21 +35,21 @@ pub(in crate::node::service) async fn transact(
         _ => {
             let mut command = Command::try_from(execute)?;
             command.mutation = command.mutation.detached();
-            let outcome = coordinator::commit(core, replica, command, room, timeout).await?;
-            return convert::executed(outcome, core.state().epoch());
+            let outcome = coordinator::commit(service, replica, command, room, timeout).await?;
+            return convert::executed(outcome, service.cluster.state().epoch());
         }
     };
-    Ok(core.executed(result))
+    Ok(service.cluster.executed(result))
 }
 
 /// Admits a partition's part of a transaction, which may add to the state.
-pub(super) fn admit_part(core: &Core, part: &Part) -> Result<Option<Room>> {
+pub(super) fn admit_part(disk: &Disk, part: &Part) -> Result<Option<Room>> {
     let removes = part.writes.iter().all(|write| matches!(write, Change::Delete { .. }));
-    core.space.admit(removes)?;
+    disk.space.admit(removes)?;
     if removes {
         Ok(None)
     } else {
-        core.storage.admit(
+        disk.storage.admit(
             part.weight() + (1 + part.writes.len() + 2 * part.expiries.iter().count()) * RECORD,
         )
     }

@@ -3,7 +3,6 @@
 //! A participant never gives up its locks by itself. It asks the home partition, which aborts the attempt unless it has
 //! committed or its coordinator is still running.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -12,7 +11,9 @@ use futures::stream::FuturesUnordered;
 use tokio::time::MissedTickBehavior;
 
 use super::participant;
-use crate::node::context::Core;
+use crate::node::context::KvService;
+use crate::node::host::Host;
+use crate::node::outbox::Outbox;
 use crate::types::transaction::Step;
 use crate::types::{Mutation, Outcome, PartitionId};
 
@@ -22,50 +23,50 @@ const SWEEP: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped. One batch per partition is in flight at a time.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(service: &KvService) {
     let mut sending = FuturesUnordered::new();
     let mut sweeps = tokio::time::interval(SWEEP);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             biased;
-            _ = sweeps.tick() => sweep(&core),
-            Some(partition) = sending.next() => core.outbox.sent(partition),
-            () = core.outbox.due.notified() => {}
+            _ = sweeps.tick() => sweep(&service.host, &service.outbox),
+            Some(partition) = sending.next() => service.outbox.sent(partition),
+            () = service.outbox.due.notified() => {}
         }
-        for (partition, steps) in core.outbox.take() {
-            sending.push(send(&core, partition, steps));
+        for (partition, steps) in service.outbox.take() {
+            sending.push(send(service, partition, steps));
         }
     }
 }
 
-fn sweep(core: &Core) {
-    for replica in core.host.replicas().iter().filter(|replica| replica.group().leads()) {
+fn sweep(host: &Host, outbox: &Outbox) {
+    for replica in host.replicas().iter().filter(|replica| replica.group().leads()) {
         let overdue = replica.overdue_transactions();
         let count = overdue.prepared.len() + overdue.committed.len();
-        core.outbox.recoveries.fetch_add(count as u64, Ordering::Relaxed);
+        outbox.recoveries.fetch_add(count as u64, Ordering::Relaxed);
         for attempt in overdue.prepared {
-            core.outbox.push(attempt.home, Step::Inquire(attempt, replica.partition()));
+            outbox.push(attempt.home, Step::Inquire(attempt, replica.partition()));
         }
         for (attempt, participant) in overdue.committed {
-            core.outbox.push(participant, Step::Resolve { attempt, commit: true });
+            outbox.push(participant, Step::Resolve { attempt, commit: true });
         }
     }
-    core.outbox.flush();
+    outbox.flush();
 }
 
 /// Sends one batch, and queues the steps that follow from it.
-async fn send(core: &Core, to: PartitionId, steps: Vec<Step>) -> PartitionId {
+async fn send(service: &KvService, to: PartitionId, steps: Vec<Step>) -> PartitionId {
     let complete = Mutation::Complete { steps: steps.clone() };
-    let timeout = core.config.timers.for_network(TIMEOUT);
-    match participant::ask(core, to, &complete, None, timeout).await {
+    let timeout = service.cluster.timers.for_network(TIMEOUT);
+    match participant::ask(service, to, &complete, None, timeout).await {
         Ok(Outcome::Decisions { decisions }) => {
             for (attempt, participant, commit) in decisions {
-                core.outbox.push(participant, Step::Resolve { attempt, commit });
+                service.outbox.push(participant, Step::Resolve { attempt, commit });
             }
             for step in steps {
                 if let Step::Resolve { attempt, commit: true } = step {
-                    core.outbox.push(attempt.home, Step::Forget(attempt, to));
+                    service.outbox.push(attempt.home, Step::Forget(attempt, to));
                 }
             }
         }

@@ -1,0 +1,152 @@
+//! The cluster as this node sees it: queries about members, and proposals of metadata changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::metadata::{Change, Decision, Metadata, State};
+use crate::rpc::Pool;
+use crate::rpc::message::{self, executed, reply, request};
+use crate::types::config::Timers;
+use crate::types::{ClusterId, Error, Kind, NodeId, Result};
+
+/// A node's health report.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Vitals {
+    /// Whether its disk is full.
+    pub(crate) full: bool,
+    /// Whether its disk has stalled.
+    pub(crate) stalled: bool,
+    /// Replicas that run.
+    pub(crate) replicas: usize,
+    /// Replicas that lead.
+    pub(crate) leaders: usize,
+    /// About what its replicas take.
+    pub(crate) bytes: u64,
+    /// What is free on its disk, beyond what it holds back; None in memory.
+    pub(crate) room: Option<u64>,
+    /// For a node in memory, what is free below its limit.
+    pub(crate) memory_room: u64,
+    /// The partitions whose replica there has no working leader.
+    pub(crate) leaderless: Vec<u32>,
+}
+
+/// This node's identity, its replica of the metadata and its links to the other members.
+pub(crate) struct ClusterView {
+    pub(crate) id: ClusterId,
+    /// This node, and its advertised address.
+    pub(crate) node: NodeId,
+    pub(crate) address: String,
+    pub(crate) timers: Timers,
+    pub(crate) pool: Pool,
+    pub(crate) metadata: Metadata,
+    /// The latest health report of each member with a link.
+    pub(crate) vitals: Mutex<BTreeMap<NodeId, Vitals>>,
+    /// When the access policy here was last known to be the latest.
+    pub(crate) policy_confirmed: Mutex<Option<Instant>>,
+}
+
+impl ClusterView {
+    /// The latest metadata on this node.
+    pub(crate) fn state(&self) -> Arc<State> {
+        self.metadata.state()
+    }
+
+    /// The other members that report a stalled disk.
+    pub(crate) fn stalled_peers(&self) -> BTreeSet<NodeId> {
+        self.vitals.lock().iter().filter(|(_, it)| it.stalled).map(|(node, _)| *node).collect()
+    }
+
+    /// The answer to an operation that was executed here.
+    pub(crate) fn executed(&self, result: Option<executed::Result>) -> message::Executed {
+        message::Executed { epoch: self.state().epoch().0, result, ..Default::default() }
+    }
+
+    /// The members with a live link, and this node.
+    pub(crate) fn reachable(&self) -> BTreeSet<NodeId> {
+        let mut reachable = self.pool.linked().borrow().clone();
+        reachable.insert(self.node);
+        reachable
+    }
+
+    /// The members that calls get to, directly or through a relay, and this node.
+    pub(crate) fn routable(&self) -> BTreeSet<NodeId> {
+        let mut routable = self.reachable();
+        routable
+            .extend(self.state().members.keys().filter(|node| self.pool.node(**node).is_relayed()));
+        routable
+    }
+
+    /// The reachable members that run replicas or hold none, and this node. A node that cannot open its storage is
+    /// reachable too, but does not serve.
+    pub(crate) fn serving(&self) -> BTreeSet<NodeId> {
+        let (state, vitals) = (self.state(), self.vitals.lock().clone());
+        let holds = |node: &NodeId| {
+            state.table.iter().any(|(partition, _)| state.hosted(partition, *node).is_some())
+        };
+        let serves =
+            |node: &NodeId| vitals.get(node).is_some_and(|own| own.replicas > 0 || !holds(node));
+        let mut serving = self.reachable();
+        serving.retain(|node| *node == self.node || serves(node));
+        serving
+    }
+
+    /// The other reachable members whose disks are not full.
+    pub(crate) fn roomy(&self) -> BTreeSet<NodeId> {
+        let mut roomy = self.pool.linked().borrow().clone();
+        let vitals = self.vitals.lock();
+        let full = |node: &NodeId| vitals.get(node).is_some_and(|vitals| vitals.full);
+        roomy.retain(|node| *node != self.node && !full(node));
+        roomy
+    }
+
+    /// Sends a ping to every other member, and returns the answers that came in time.
+    pub(crate) async fn survey(&self, ping: message::Ping) -> BTreeMap<NodeId, message::Pong> {
+        let (state, timeout) = (self.state(), self.timers.for_network(Duration::from_secs(1)));
+        let asked = state.members.keys().filter(|node| **node != self.node).map(|&node| {
+            let answer = self.pool.node(node).call(ping.clone().into(), timeout);
+            async move { Some((node, answer.await.ok()?.try_into().ok()?)) }
+        });
+        futures::future::join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// The error of a call to a group's leader. If that node is gone, the group may have lost its quorum.
+    pub(crate) fn leader_failed(&self, leader: NodeId, error: Error) -> Error {
+        match error.kind() == Kind::Unavailable && !self.routable().contains(&leader) {
+            true => Error::no_leader("the last known leader is unreachable").because(error),
+            false => error,
+        }
+    }
+
+    /// Gets a change decided, here or at the node that leads the metadata group.
+    ///
+    /// # Errors
+    /// `Unavailable` if nobody is known to lead it; else as [`Metadata::decide`].
+    pub(crate) async fn decide(&self, change: &Change, timeout: Duration) -> Result<Decision> {
+        if self.metadata.group().leads() {
+            let decided = tokio::time::timeout(timeout, self.metadata.decide(change)).await;
+            return decided.unwrap_or_else(|_| {
+                Err(Error::new(
+                    Kind::Timeout,
+                    "timed out waiting for the metadata change to commit",
+                )
+                .with("timeout_ms", timeout.as_millis()))
+            });
+        }
+        let leader = match self.metadata.group().leader() {
+            Some((_, node)) if node != self.node => node,
+            _ => {
+                return Err(Error::no_leader("the metadata group has no leader"));
+            }
+        };
+        let propose = message::Propose { command: change.encode()? };
+        let answer = self.pool.node(leader).call(request::Body::Propose(propose), timeout).await;
+        match answer.map_err(|error| self.leader_failed(leader, error))? {
+            reply::Body::Proposed(proposed) => Decision::decode(&proposed.outcome)?.into_result(),
+            _ => Err(Error::internal("unexpected reply type for a change")),
+        }
+    }
+}

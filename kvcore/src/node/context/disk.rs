@@ -1,0 +1,31 @@
+//! A node's storage and its condition.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::metadata::State;
+use crate::node::storage::Storage;
+use crate::node::storage::space::Space;
+
+/// The log and the engine, the free space, and whether writes make progress. An in-memory node has one too.
+pub(crate) struct Disk {
+    pub(crate) storage: Arc<Storage>,
+    pub(crate) space: Space,
+    pub(crate) stalled: AtomicBool,
+}
+
+impl Disk {
+    /// Whether the disk has stopped completing log writes.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.stalled.load(Ordering::Relaxed)
+    }
+
+    /// The bytes per second at which this node may copy replicas.
+    pub(crate) fn move_rate(&self, state: &State) -> u64 {
+        let own = self.storage.config().snapshot_rate;
+        match state.tuning.move_rate {
+            0 => own,
+            rate => own.min(rate),
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The parts of a running node. A function takes the parts that it uses, so its signature says what it may touch.
+//!
+//! - [`ClusterView`]: the metadata, the other members and the links to them.
+//! - [`Host`]: the local replicas.
+//! - [`Disk`]: storage, free space and stalls.
+//! - [`KvService`]: those three and the state of transactions and expiry, for code that runs key-value requests.
+//! - [`Departed`]: the signal that stops the node.
+//!
+//! [`Core`] owns them all. No part refers back to it.
+
+mod cluster_view;
+mod departure;
+mod disk;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+pub(super) use self::cluster_view::{ClusterView, Vitals};
+pub(super) use self::departure::Departed;
+pub use self::departure::Departure;
+pub(super) use self::disk::Disk;
+use super::host::Host;
+use super::outbox::Outbox;
+use super::pinned_views::PinnedViews;
+use super::poll_rate::PollRate;
+use crate::partition::ExpiryLimit;
+use crate::types::Seam;
+use crate::types::config::NodeOptions;
+
+/// All parts of a node. Only start-up, request dispatch and the metrics scrape use it.
+pub(super) struct Core {
+    pub(super) options: Arc<NodeOptions>,
+    pub(super) cluster: Arc<ClusterView>,
+    pub(super) host: Arc<Host>,
+    pub(super) disk: Arc<Disk>,
+    pub(super) service: KvService,
+    pub(super) departed: Departed,
+    pub(super) poll_rate: PollRate,
+    pub(super) backups: PinnedViews,
+    pub(super) counters: Counters,
+    pub(super) seam: Seam,
+}
+
+/// What it takes to run any key-value request. Transactions, leases and requests to split partitions issue further
+/// requests, so they need all of it. Other code takes single parts.
+pub(super) struct KvService {
+    pub(super) options: Arc<NodeOptions>,
+    pub(super) cluster: Arc<ClusterView>,
+    pub(super) host: Arc<Host>,
+    pub(super) disk: Arc<Disk>,
+    pub(super) outbox: Outbox,
+    pub(super) expiry: ExpiryLimit,
+    /// Leases that leaders here have ended because they were not renewed.
+    pub(super) leases_expired: AtomicU64,
+    pub(super) seam: Seam,
+}
+
+/// What background tasks count for the metrics.
+#[derive(Default)]
+pub(super) struct Counters {
+    /// How often a replica here has become a leader.
+    pub(super) elections_won: AtomicU64,
+    pub(super) scrub_bytes: AtomicU64,
+    pub(super) scrub_passes: AtomicU64,
+    pub(super) scrub_errors: AtomicU64,
+}
