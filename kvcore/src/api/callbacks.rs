@@ -5,15 +5,17 @@
 //! Every callback runs: if the runtime shuts down and drops the drain task, the dropping thread drains the
 //! queue.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::op::{self, Callback};
+pub(super) type Callback = Box<dyn FnOnce() + Send>;
 
 thread_local! {
+    static IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
     /// The row of the runtime that this thread belongs to.
     static HERE: RefCell<Option<Row>> = const { RefCell::new(None) };
 }
@@ -39,7 +41,7 @@ impl Row {
 /// Runs a callback soon, on a thread apart; at once on a thread that belongs to no runtime.
 pub(super) fn run_apart(callback: Callback) {
     let row = HERE.try_with(|here| here.borrow().clone()).ok().flatten();
-    let Some(row) = row else { return op::run(callback) };
+    let Some(row) = row else { return run(callback) };
     let mut waiting = row.0.lock();
     waiting.callbacks.push_back(callback);
     let served = std::mem::replace(&mut waiting.served, true);
@@ -62,8 +64,23 @@ impl Drop for Turn {
                 return;
             };
             drop(waiting);
-            op::run(callback);
+            run(callback);
         }
+    }
+}
+
+/// Whether this thread is in the middle of a callback.
+pub(super) fn in_callback() -> bool {
+    IN_CALLBACK.get()
+}
+
+/// Runs a callback and catches its panics. The caller may already be unwinding, and a second panic would abort.
+pub(super) fn run(callback: Callback) {
+    let outer = IN_CALLBACK.replace(true);
+    let ran = std::panic::catch_unwind(AssertUnwindSafe(callback));
+    IN_CALLBACK.set(outer);
+    if ran.is_err() {
+        tracing::error!("a callback panicked");
     }
 }
 

@@ -14,10 +14,9 @@ use tokio::sync::watch;
 use super::fork;
 use super::input;
 use super::op::Op;
-use super::options::{CallOptions, ClientOptions, ScanOptions};
+use super::options::{CallOptions, ClientOptions};
+use super::participant::Participant;
 use super::runtime::{Runtime, enter};
-use super::scan::Scan;
-use super::shared::Participant;
 use super::system;
 use crate::client::{self, Found, Grouping, Router, Way};
 use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
@@ -311,22 +310,17 @@ impl Client {
         })
     }
 
-    /// Creates an ordered scan of a key range across all partitions. Nothing is read before the first
-    /// [`Scan::next`].
-    ///
-    /// # Errors
-    /// None at present; failures are reported by [`Scan::next`].
-    pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
-        let query = options.query(self.0.timeout);
-        Ok(Scan::new(self.clone(), self.0.client.clone(), query))
-    }
-
     /// Closes the client: calls in flight fail with `Cancelled`, later ones with `Closed`. Idempotent. Other
     /// clients and the in-process node are unaffected. Blocks briefly while connections close, and while the node
     /// of a shared store stops if this client hosts it. In a callback or an asynchronous task it does not block, and
     /// both end in the background.
     pub fn close(&self) {
         self.0.close();
+    }
+
+    /// The underlying client, even if this one is closed, and the default timeout.
+    pub(super) fn parts(&self) -> (client::Client, Duration) {
+        (self.0.client.clone(), self.0.timeout)
     }
 
     pub(super) fn timeout(&self, options: &CallOptions) -> Duration {

@@ -33,6 +33,7 @@ mod logs;
 mod node;
 mod op;
 mod options;
+mod participant;
 mod runtime;
 mod scaling;
 mod scan;

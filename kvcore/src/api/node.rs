@@ -7,10 +7,11 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::callbacks::in_callback;
 use super::client::Client;
 use super::fork;
 use super::input;
-use super::op::{self, Op};
+use super::op::Op;
 use super::options::CallOptions;
 use super::runtime::Runtime;
 use super::system;
@@ -279,7 +280,7 @@ async fn gone(
 
 /// Whether this thread may wait for a node to end: it may be one of the node's own.
 fn may_wait() -> bool {
-    !op::in_callback() && Handle::try_current().is_err()
+    !in_callback() && Handle::try_current().is_err()
 }
 
 impl Inner {

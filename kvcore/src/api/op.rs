@@ -1,9 +1,7 @@
 //! `Op`: the handle of an asynchronous operation. It always completes, and yields its result at most once.
 
 use std::any::Any;
-use std::cell::Cell;
 use std::future::Future;
-use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,18 +14,12 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-use super::callbacks;
+use super::callbacks::{self, Callback, in_callback, run};
 use super::runtime::keep_pipes_quiet;
 use crate::types::{Condvar, Error, Kind, Result};
 
-pub(super) type Callback = Box<dyn FnOnce() + Send>;
-
 /// The longest one wait, far enough away for any caller and near enough for any clock.
 const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-
-thread_local! {
-    static IN_CALLBACK: Cell<bool> = const { Cell::new(false) };
-}
 
 /// An asynchronous operation, whose result can be taken once.
 ///
@@ -323,11 +315,6 @@ fn take<T>(state: &mut State<T>) -> Option<Result<T>> {
     }
 }
 
-/// Whether this thread is in the middle of a callback.
-pub(super) fn in_callback() -> bool {
-    IN_CALLBACK.get()
-}
-
 /// Checks that this thread may wait for an operation.
 ///
 /// # Errors
@@ -338,17 +325,6 @@ pub fn may_wait() -> Result<()> {
         return Err(Error::new(Kind::WouldDeadlock, why));
     }
     Ok(())
-}
-
-/// Runs a callback. Its panics end here: beyond lies the end of an operation, which may itself be
-/// due to a panic, and a second one would end the process.
-pub(super) fn run(callback: Callback) {
-    let outer = IN_CALLBACK.replace(true);
-    let ran = std::panic::catch_unwind(AssertUnwindSafe(callback));
-    IN_CALLBACK.set(outer);
-    if ran.is_err() {
-        tracing::error!("a callback panicked");
-    }
 }
 
 impl<T> Drop for Op<T> {

@@ -6,9 +6,10 @@ use tokio::sync::Mutex;
 
 use super::client::Client;
 use super::op::Op;
+use super::options::ScanOptions;
 use crate::client;
 pub use crate::client::Pair;
-use crate::types::Consistency;
+use crate::types::{Consistency, Result};
 
 /// An ordered, paginated scan of a key range, with bounded read-ahead.
 ///
@@ -31,13 +32,28 @@ pub struct Scan {
     consistency: Arc<parking_lot::Mutex<Option<Consistency>>>,
 }
 
-impl Scan {
-    pub(super) fn new(client: Client, over: client::Client, query: client::Query) -> Scan {
+impl Client {
+    /// Creates an ordered scan of a key range across all partitions. Nothing is read before the first
+    /// [`Scan::next`].
+    ///
+    /// # Errors
+    /// None at present; failures are reported by [`Scan::next`].
+    pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
+        let (over, timeout) = self.parts();
+        let query = options.query(timeout);
         let reverse = query.reverse;
         let scan = Arc::new(Mutex::new(client::Scan::new(over, query)));
-        Scan { client, scan, reverse, returned: Arc::default(), consistency: Arc::default() }
+        Ok(Scan {
+            client: self.clone(),
+            scan,
+            reverse,
+            returned: Arc::default(),
+            consistency: Arc::default(),
+        })
     }
+}
 
+impl Scan {
     /// The weakest consistency level of the pages read so far: the requested one or stronger. `None` before the
     /// first page, or if nodes of an older version responded.
     pub fn consistency(&self) -> Option<Consistency> {

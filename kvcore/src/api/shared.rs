@@ -4,18 +4,17 @@
 //! participant, the host too, uses a thin client, whose session survives a change of host: a write that is retried across
 //! a takeover is applied once.
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::thread::JoinHandle;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::client::Client;
 use super::node::{Node, prepare};
-use super::op::{Op, may_wait};
+use super::op::Op;
 use super::options::ClientOptions;
+use super::participant::Participant;
 use super::runtime::{Runtime, keep_pipes_quiet};
 use super::system;
 use crate::client::Router;
@@ -37,35 +36,19 @@ const CONNECT: Duration = Duration::from_secs(2);
 /// The latest host, or why this participant could not become it.
 type Hosts = watch::Receiver<Option<Result<SharedHost>>>;
 
-/// A participant's thread. It stops, and closes the node if it runs one, when this is dropped.
-pub(super) struct Participant {
-    stop: Sender<()>,
-    thread: JoinHandle<()>,
-}
-
-impl Participant {
-    fn start(options: NodeOptions) -> Result<(Participant, Hosts)> {
-        let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
-        let run = move || {
-            keep_pipes_quiet();
-            match SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref())) {
-                Ok(file) => Standby { file, options, publish, stopped }.run(),
-                Err(error) => drop(publish.send_replace(Some(Err(error)))),
-            }
-        };
-        let thread = std::thread::Builder::new().name("distkv-shared".into()).spawn(run);
-        let thread =
-            thread.map_err(|error| Error::internal("a thread cannot be started").because(error))?;
-        Ok((Participant { stop, thread }, hosts))
-    }
-
-    /// Stops the thread, and waits for that where blocking is allowed.
-    pub(super) fn stop(self) {
-        drop(self.stop);
-        if may_wait().is_ok() && Handle::try_current().is_err() && self.thread.join().is_err() {
-            tracing::error!("the thread of a shared store panicked");
+fn start_participant(options: NodeOptions) -> Result<(Participant, Hosts)> {
+    let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
+    let run = move || {
+        keep_pipes_quiet();
+        match SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref())) {
+            Ok(file) => Standby { file, options, publish, stopped }.run(),
+            Err(error) => drop(publish.send_replace(Some(Err(error)))),
         }
-    }
+    };
+    let thread = std::thread::Builder::new().name("distkv-shared".into()).spawn(run);
+    let thread =
+        thread.map_err(|error| Error::internal("a thread cannot be started").because(error))?;
+    Ok((Participant { stop, thread }, hosts))
 }
 
 struct Standby {
@@ -164,7 +147,7 @@ impl Client {
             )));
         }
         let started = prepare(&mut options)
-            .and_then(|()| Ok((Runtime::shared()?, Participant::start(options.clone())?)));
+            .and_then(|()| Ok((Runtime::shared()?, start_participant(options.clone())?)));
         let (runtime, (participant, hosts)) = match started {
             Ok(started) => started,
             Err(error) => return Op::ready(Err(error)),

@@ -8,46 +8,17 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 
 use super::operations::{Attempt, Client, unexpected};
-use super::transaction::commit::nothing_applied;
+use super::transaction::commit::{fenced, nothing_applied};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, executed};
 use crate::types::coordination::Coordination;
 use crate::types::expiry::{Expiry, Fence, Ttl, check_ttl};
 use crate::types::transaction::{Check, Part};
-use crate::types::{
-    Bug, Change, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, Revision, planted,
-};
+use crate::types::{Change, Freshness, Kind, Mutation, Outcome, PartitionId, Result, Revision};
 
 /// Partitions that are asked at once.
 const AT_ONCE: usize = 64;
-
-/// Runs a commit with a check for each fence. The failure of such a check is final.
-pub(super) async fn fenced<T, F: Future<Output = Result<T>>>(
-    mut part: Part,
-    fences: &[Fence],
-    commit: impl FnOnce(Part) -> F,
-) -> Result<T> {
-    if fences.iter().any(|fence| fence.token == 0) {
-        // As a check, it would hold exactly while nobody has the lock.
-        return Err(Error::new(Kind::InvalidArgument, "a fencing token is at least 1"));
-    }
-    let own = part.checks.len();
-    let checked = fences.iter().filter(|_| !planted(Bug::UncheckedFence));
-    part.checks
-        .extend((own as u32..).zip(checked.map(|it| Check::revision(it.key.clone(), it.token))));
-    commit(part).await.map_err(|error| {
-        match error.failed_check().and_then(|index| fences.get(index.checked_sub(own)?)) {
-            Some(Fence { key, token }) => Error::new(
-                Kind::Conflict,
-                "the lock was lost or released, so nothing was written; acquire it again",
-            )
-            .with("lock", key.escape_ascii())
-            .with("token", token),
-            None => error,
-        }
-    })
-}
 
 impl Client {
     /// As [`commit`](Client::commit), if the lock is still held.

@@ -6,8 +6,9 @@ use tokio::time::Instant;
 
 use crate::client::operations::{Attempt, Client, unexpected};
 use crate::client::retry::{LONGEST, WhenBlocked};
+use crate::types::expiry::Fence;
 use crate::types::transaction::{Check, Part, Priority};
-use crate::types::{Error, Freshness, Kind, Mutation, Outcome, Result};
+use crate::types::{Bug, Error, Freshness, Kind, Mutation, Outcome, Result, planted};
 
 /// Bytes of a key that an error shows.
 const SHOWN: usize = 64;
@@ -130,4 +131,31 @@ pub(super) fn naming(error: Error, check: &Check) -> Error {
             error.with("start", shown(start)).with("end", shown(end))
         }
     }
+}
+
+/// Runs a commit with a check for each fence. The failure of such a check is final.
+pub(in crate::client) async fn fenced<T, F: Future<Output = Result<T>>>(
+    mut part: Part,
+    fences: &[Fence],
+    commit: impl FnOnce(Part) -> F,
+) -> Result<T> {
+    if fences.iter().any(|fence| fence.token == 0) {
+        // As a check, it would hold exactly while nobody has the lock.
+        return Err(Error::new(Kind::InvalidArgument, "a fencing token is at least 1"));
+    }
+    let own = part.checks.len();
+    let checked = fences.iter().filter(|_| !planted(Bug::UncheckedFence));
+    part.checks
+        .extend((own as u32..).zip(checked.map(|it| Check::revision(it.key.clone(), it.token))));
+    commit(part).await.map_err(|error| {
+        match error.failed_check().and_then(|index| fences.get(index.checked_sub(own)?)) {
+            Some(Fence { key, token }) => Error::new(
+                Kind::Conflict,
+                "the lock was lost or released, so nothing was written; acquire it again",
+            )
+            .with("lock", key.escape_ascii())
+            .with("token", token),
+            None => error,
+        }
+    })
 }

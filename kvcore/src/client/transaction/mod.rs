@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::buffer::{Buffer, Range, Read};
+use self::commit::fenced;
 use self::commit::{Turn, naming, nothing_applied};
-use super::expiry::fenced;
 use super::multi_key::Grouping;
 use super::operations::Client;
 use super::retry::LONGEST;

@@ -14,8 +14,8 @@ use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
+use super::backoff::{PAUSE, TIMEOUT};
 use super::buffer::{Buffer, Page};
-use super::{PAUSE, TIMEOUT};
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;

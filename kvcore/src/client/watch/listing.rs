@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::future::OptionFuture;
 use tokio::time::Instant;
 
+use super::backoff::{TIMEOUT, pause_after};
 use super::buffer::Buffer;
 use super::quota::Quota;
-use super::{TIMEOUT, pause_after};
 use crate::client::operations::Client;
 use crate::client::scan::{Pair, Query, Scan, behind, just_behind};
 use crate::types::watch::Filter;

@@ -5,9 +5,11 @@
 //! - `buffer` holds one watch's undelivered events and its position.
 //! - `hub` polls the partitions' journals, with one request for many watches.
 //! - `cursor` encodes a position as text.
+//! - `backoff` holds the timeout of requests and the pause between them.
 //!
 //! Invariant: a watch advances in a journal only past changes that it has buffered or that do not match it.
 
+mod backoff;
 mod buffer;
 mod cursor;
 mod hub;
@@ -22,6 +24,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use tokio::time::Instant;
 
+use self::backoff::{TIMEOUT, pause_after};
 pub use self::buffer::Event;
 use self::buffer::{Buffer, SINGLE, history_lost};
 pub use self::cursor::rewrite_cursor;
@@ -36,10 +39,6 @@ use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, executed};
 use crate::types::watch::Filter;
 use crate::types::{Error, Freshness, Kind, Layout, PartitionId, Result};
-
-/// The timeout of each request of an open watch, besides its wait, and the pause after one has failed.
-const TIMEOUT: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// What to watch.
 #[derive(Clone, Debug)]
@@ -182,15 +181,6 @@ type Subscriptions = BTreeMap<PartitionId, message::Subscribed>;
 
 fn positions(subscribed: &Subscriptions) -> ByPartition {
     subscribed.iter().map(|(slot, it)| (*slot, it.position)).collect()
-}
-
-/// Pauses after an error that may pass, and returns any other.
-async fn pause_after(error: Error) -> Result<()> {
-    if !error.kind().retryable() {
-        return Err(error);
-    }
-    tokio::time::sleep(PAUSE).await;
-    Ok(())
 }
 
 impl Watch {

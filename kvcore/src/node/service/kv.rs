@@ -9,35 +9,24 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::reads::read;
+use super::replica_checks::{RECORD, keys, named, serves};
 use super::transactions::requests::transact;
 use super::{backup, coordination, fan_out, read_batch};
 use crate::node::admin::upgrade::require_level;
 use crate::node::context::{ClusterView, KvService};
-use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::placement::Assignment;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::rpc::operation::{Retry, Route, describe_execute, weight};
-use crate::types::transaction::{Access, Part};
 use crate::types::{
     Command, Consistency, Error, Freshness, Kind, Layout, Limits, Mutation, NodeId, PartitionId,
-    Result, Room, Token,
+    Result, Room,
 };
 
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
 /// and from there to its leader.
 const HOPS: u32 = 2;
-/// About what a record of the state takes besides key and value, in bytes.
-pub(super) const RECORD: usize = 256;
-
-/// The single keys that a part reads or writes.
-pub(super) fn keys(part: &Part) -> impl Iterator<Item = &[u8]> {
-    part.accesses().filter_map(|access| match access {
-        Access::Read(key) | Access::Write(key) => Some(key),
-        Access::Range(..) => None,
-    })
-}
 
 /// About what a write adds to the state at most, in bytes: a record for each key, and one for the answer.
 fn growth(execute: &message::Execute) -> usize {
@@ -89,33 +78,6 @@ fn partition_of(limits: &Limits, layout: &Layout, route: Route<'_>) -> Result<Pa
             Kind::Unsupported,
             "this version does not support the operation; upgrade the node",
         )),
-    }
-}
-
-/// The partition that a request names, if all its keys are of that one.
-pub(super) fn named<'a>(
-    layout: &Layout,
-    partition: u32,
-    mut keys: impl Iterator<Item = &'a [u8]>,
-) -> Result<PartitionId> {
-    let named = convert::partition_id(partition);
-    if !layout.is_possible(named) {
-        return Err(Error::new(Kind::InvalidArgument, "there is no such partition")
-            .with("partition", partition));
-    }
-    if !layout.knows(named) {
-        // The caller may have heard of a split before this node.
-        return Err(Error::new(Kind::Unavailable, "this node knows no such partition")
-            .with("partition", partition));
-    }
-    let tokens = layout.tokens(named);
-    match keys.all(|key| tokens.contains(&Token::of(key).0)) {
-        true => Ok(named),
-        false => Err(Error::new(
-            Kind::InvalidArgument,
-            "a key does not belong to the requested partition",
-        )
-        .with("partition", named)),
     }
 }
 
@@ -212,11 +174,6 @@ pub(super) async fn at_leaf(
         }
         _ => Err(Error::internal("unexpected reply type for the request")),
     }
-}
-
-/// Whether a replica executes requests itself. With `anywhere`, the request is a read that needs no leader.
-pub(super) fn serves(replica: &Replica, anywhere: bool) -> bool {
-    replica.group().leads() || anywhere && replica.group().votes()
 }
 
 /// That this node is about to end, and has passed nothing on, is its own affair: another one may answer.
@@ -330,26 +287,6 @@ async fn write(
         _ => replica.write_in_turn(command, held, timeout).await?,
     };
     convert::executed(outcome, service.cluster.state().epoch())
-}
-
-/// A read that came upon damage, or that the disk refused: the replica stops, and another one leads, if
-/// there is one.
-pub(super) fn damaged(
-    cluster: &ClusterView,
-    host: &Host,
-    replica: &Replica,
-    error: Error,
-) -> Error {
-    if error.kind() != Kind::Corruption && !error.is_unreadable() {
-        return error;
-    }
-    host.raise_alarm();
-    let state = cluster.state();
-    let placed = state.table.assignment(replica.partition());
-    match placed.is_some_and(|placed| placed.replicas.len() > 1) {
-        true => error.into_kind(Kind::Unavailable),
-        false => error,
-    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! - `dispatch` receives requests from links and from the in-process client.
 //! - `raft_messages` delivers those between replicas.
-//! - `kv` executes or forwards key-value requests.
+//! - `kv` executes or forwards key-value requests, and `replica_checks` holds the checks that they share.
 //! - `reads` serves single reads from a local replica, and `read_batch` batches of them.
 //! - `transactions` runs two-phase commit.
 //! - `backup` serves backups and restores.
@@ -24,6 +24,7 @@ mod raft_messages;
 mod read_batch;
 mod read_reservations;
 mod reads;
+mod replica_checks;
 pub(super) mod response_quota;
 pub(super) mod transactions;
 mod typed_status;

@@ -13,8 +13,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
-use super::kv::{damaged, named, serves};
 use super::reads::{page, span, value};
+use super::replica_checks::{damaged, named, serves};
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::partition::{Readers, Replica};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::coordination;
-use super::kv::damaged;
+use super::replica_checks::damaged;
 use crate::node::context::KvService;
 use crate::partition::{Moment, Pair, Replica, Span, Value};
 use crate::rpc::message::coordinate::Step;

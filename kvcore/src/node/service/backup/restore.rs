@@ -2,7 +2,7 @@
 
 use crate::backup::Record;
 use crate::node::context::{ClusterView, Disk};
-use crate::node::service::kv::{self, RECORD};
+use crate::node::service::replica_checks::{RECORD, named};
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, executed, restore::Step};
@@ -31,7 +31,7 @@ pub(in crate::node::service) async fn serve(
         Step::Records(encoded) => {
             let records = Record::decode_all(&encoded)
                 .map_err(|error| error.into_kind(Kind::InvalidArgument))?;
-            kv::named(
+            named(
                 cluster.state().layout()?,
                 request.partition,
                 records.iter().map(|record| record.key),

@@ -12,6 +12,7 @@ use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::node::pinned_views::{PinnedViews, lost};
 use crate::node::service::kv;
+use crate::node::service::replica_checks::{damaged, named};
 use crate::partition::Summary;
 use crate::rpc::convert;
 use crate::rpc::message::{self, BackupReply, backup::Step};
@@ -73,7 +74,7 @@ async fn pin(
     backups.open(cut)?;
     let mut pinning = FuturesUnordered::new();
     for number in asked.partitions {
-        let partition = kv::named(cluster.state().layout()?, number, std::iter::empty())?;
+        let partition = named(cluster.state().layout()?, number, std::iter::empty())?;
         pinning.push(host.replica(partition).ok_or_else(lost)?.pin(until));
     }
     while let Some(pinned) = pinning.next().await {
@@ -112,7 +113,7 @@ async fn read(
     cut: u64,
     asked: message::ReadBlock,
 ) -> Result<BackupReply> {
-    let partition = kv::named(cluster.state().layout()?, asked.partition, std::iter::empty())?;
+    let partition = named(cluster.state().layout()?, asked.partition, std::iter::empty())?;
     let view = backups.with(cut, |views| {
         views.confirmed.iter().find(|view| view.partition() == partition).cloned()
     })?;
@@ -124,7 +125,7 @@ async fn read(
         let Some(replica) = replica else { return lost().because(error) };
         // If another replica can take over, the client's retry finds the view lost and starts over.
         replica.group().found_damaged(&error);
-        kv::damaged(cluster, host, &replica, error)
+        damaged(cluster, host, &replica, error)
     })?;
     let crate::backup::Totals { keys, bytes, omitted } = block.totals;
     Ok(BackupReply {

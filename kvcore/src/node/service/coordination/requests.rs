@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::leases;
 use crate::node::context::{ClusterView, Disk, KvService};
 use crate::node::host::Host;
-use crate::node::service::kv::{self, RECORD};
+use crate::node::service::replica_checks::{RECORD, damaged, named};
 use crate::partition::{Expires, Polled, Replica, Subscribed};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
@@ -38,7 +38,7 @@ pub(in crate::node::service) fn partition_of(
     step: &Step,
 ) -> Result<PartitionId> {
     let of = |key: &[u8]| limits.check_key(key).map(|()| layout.leaf_of(key));
-    let named = |partition| kv::named(layout, partition, std::iter::empty());
+    let numbered = |partition| named(layout, partition, std::iter::empty());
     let check = |filter: &message::WatchFilter| limits.check_filter(&filter.clone().into());
     match step {
         Step::Acquire(acquire) => {
@@ -52,12 +52,12 @@ pub(in crate::node::service) fn partition_of(
         }
         Step::ReadTtls(read) => {
             limits.check_keys(&read.keys)?;
-            kv::named(layout, read.partition, read.keys.iter().map(AsRef::as_ref))
+            named(layout, read.partition, read.keys.iter().map(AsRef::as_ref))
         }
         Step::Lease(call) => {
             match convert::required(call.action, "action")? {
-                Action::Release(partition) => return named(partition),
-                Action::Attach(partition) => drop(named(partition)?),
+                Action::Release(partition) => return numbered(partition),
+                Action::Attach(partition) => drop(numbered(partition)?),
                 Action::GrantMs(ttl_ms) => check_renewed_ttl(Duration::from_millis(ttl_ms))?,
                 Action::Renew(_) | Action::Revoke(_) | Action::Describe(_) => {}
             }
@@ -65,11 +65,11 @@ pub(in crate::node::service) fn partition_of(
         }
         Step::Subscribe(subscribe) => {
             check(convert::required(subscribe.filter.as_ref(), "filter")?)?;
-            named(subscribe.partition)
+            numbered(subscribe.partition)
         }
         Step::Poll(poll) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
             poll.filters.iter().try_for_each(check)?;
-            named(poll.partition)
+            numbered(poll.partition)
         }
         Step::Poll(_) => Err(Error::new(Kind::InvalidArgument, "a poll has 1 to 256 filters")),
     }
@@ -119,7 +119,7 @@ pub(in crate::node::service) async fn serve(
         }
     };
     let result =
-        Some(result.map_err(|error| kv::damaged(&service.cluster, &service.host, replica, error))?);
+        Some(result.map_err(|error| damaged(&service.cluster, &service.host, replica, error))?);
     Ok(service.cluster.executed(result))
 }
 

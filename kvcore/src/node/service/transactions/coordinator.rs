@@ -11,11 +11,11 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use tokio::time::Instant;
 
-use super::requests::admit_part;
 use super::{participant, trace_step};
 use crate::node::context::KvService;
 use crate::node::outbox::Outbox;
 use crate::node::service::coordination::leases;
+use crate::node::service::replica_checks::admit_part;
 use crate::partition::{Attaching, Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
 use crate::types::command::Written;

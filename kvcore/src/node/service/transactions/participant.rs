@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use super::requests::admit_part;
 use super::trace_step;
 use crate::node::context::KvService;
 use crate::node::outbox;
 use crate::node::service::coordination::leases;
 use crate::node::service::kv;
+use crate::node::service::replica_checks::{admit_part, keys, named};
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
@@ -74,7 +74,7 @@ pub(super) async fn serve(
             }
             part.expiries = convert::expiries(&request.expiries);
             service.options.limits.check_transaction(part)?;
-            kv::named(service.cluster.state().layout()?, request.partition, kv::keys(part))?;
+            named(service.cluster.state().layout()?, request.partition, keys(part))?;
             match leases::attach(service, replica, &mut part.expiries).await? {
                 Some(guards) => attaching = guards,
                 None => return reply(&Outcome::CheckFailed { check: LEASE_CHECK, revision: None }),

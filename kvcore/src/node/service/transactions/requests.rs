@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use super::{coordinator, participant};
-use crate::node::context::{Disk, KvService};
-use crate::node::service::kv::RECORD;
+use crate::node::context::KvService;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
-use crate::types::transaction::Part;
-use crate::types::{Change, Command, Owner, Result, Room};
+use crate::types::{Command, Owner, Result, Room};
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::node::service) async fn transact(
@@ -40,17 +38,4 @@ pub(in crate::node::service) async fn transact(
         }
     };
     Ok(service.cluster.executed(result))
-}
-
-/// Admits a partition's part of a transaction, which may add to the state.
-pub(super) fn admit_part(disk: &Disk, part: &Part) -> Result<Option<Room>> {
-    let removes = part.writes.iter().all(|write| matches!(write, Change::Delete { .. }));
-    disk.space.admit(removes)?;
-    if removes {
-        Ok(None)
-    } else {
-        disk.storage.admit(
-            part.weight() + (1 + part.writes.len() + 2 * part.expiries.iter().count()) * RECORD,
-        )
-    }
 }
