@@ -53,22 +53,22 @@ enum Command {
     /// Run a node until SIGTERM or SIGINT, or until it has left the cluster.
     Serve(commands::serve::Serve),
     /// Set the value of a key, and print the new revision.
-    Put(commands::kv::Put),
+    Put(commands::data::kv::Put),
     /// Print the value of a key and a newline; exit 1 if there is none.
-    Get(commands::kv::Get),
+    Get(commands::data::kv::Get),
     /// Remove a key, and print `deleted` or `absent`.
-    Delete(commands::kv::Delete),
+    Delete(commands::data::kv::Delete),
     /// Print or change the time until a key expires; exit 1 if it is absent.
     ///
     /// Prints the remaining seconds, or `never`. A key with a lease has the remaining time of its lease. --set and
     /// --clear keep the value and the revision, and print the new TTL.
-    Ttl(commands::ttl::Ttl),
+    Ttl(commands::data::ttl::Ttl),
     /// Print the changes of a key or a prefix as they happen.
     ///
     /// Each line is `put` TAB KEY TAB VALUE or `delete` TAB KEY, escaped as by `scan`. On a terminal, control
     /// characters are escaped too. Changes are ordered per key, and continue across failovers. The exit status is 0
     /// after SIGINT, SIGTERM or the closing of the pipe, and 1 if the history after a cursor is no longer available.
-    Watch(commands::watch::Watch),
+    Watch(commands::data::watch::Watch),
     /// Run a command while holding a lock.
     ///
     /// COMMAND runs without a shell. Its environment has the fencing token in DISTKV_LOCK_TOKEN, and the argument
@@ -82,26 +82,26 @@ enum Command {
     /// The exit status is that of COMMAND, or 128 plus the number of the signal that ended it or the wait for the
     /// lock. It is 1 if the lock was not acquired or may have been lost, 126 if COMMAND cannot be run, and 127 if
     /// it is not found.
-    Lock(commands::lock::Lock),
+    Lock(commands::data::lock::Lock),
     /// Apply writes atomically if all checks hold.
     ///
     /// Checks and writes can be repeated, and writes are applied in command-line order. Prints a line per write:
     /// the new revision for a put, and `deleted` or `absent` for a delete. If a check fails, nothing is written, the
     /// error names the check, and the exit status is 1.
-    Commit(commands::commit::Commit),
+    Commit(commands::data::commit::Commit),
     /// Add to a decimal integer atomically, and print the new value; an absent key counts as 0.
-    Increment(commands::kv::Increment),
+    Increment(commands::data::kv::Increment),
     /// Print the number of keys with a prefix.
-    Count(commands::prefix::Count),
+    Count(commands::data::prefix::Count),
     /// Remove all keys with a prefix, and print their number.
     ///
     /// This is not atomic: after an error, some of the keys may have been removed.
-    DeletePrefix(commands::prefix::DeletePrefix),
+    DeletePrefix(commands::data::prefix::DeletePrefix),
     /// Print key-value pairs in key order.
     ///
     /// Each line is KEY TAB VALUE. Tabs are escaped as \t, newlines as \n, backslashes as \\ and non-UTF-8 bytes
     /// as \xHH. With --json each line is an object, and non-UTF-8 data appears as key_base64 or value_base64.
-    Scan(commands::scan::Scan),
+    Scan(commands::data::scan::Scan),
     /// Export key-value pairs in key order, for `load`.
     ///
     /// The formats are those of `scan`: JSON by default, or KEY TAB VALUE with CR escaped as \x0d.
@@ -111,7 +111,7 @@ enum Command {
     /// interrupted dump leaves FILE.part, and --resume continues after its last complete line.
     ///
     /// A key with a TTL or a lease is written with its remaining time, as ttl_ms.
-    Dump(commands::dump::Dump),
+    Dump(commands::data::dump::Dump),
     /// Import key-value pairs from a dump, TSV, CSV, JSON, etcd or Consul, and print their count.
     ///
     /// The format is detected, and --dry-run shows how a file is read. Revisions in the file are ignored. If a key
@@ -120,60 +120,60 @@ enum Command {
     /// loads all earlier ones and fails with the line number; fix the line and use --resume.
     ///
     /// A key with ttl_ms expires that long after it is loaded.
-    Load(commands::load::Load),
+    Load(commands::data::load::Load),
     /// Write a backup of the whole cluster at one instant, with its users and roles.
     ///
     /// Needs the admin role. Writes pause briefly at the start. Leased keys, locks and elections are left out. An
     /// existing backup at DEST is replaced only when the new one is complete. If a node stops meanwhile, a backup to
     /// a file starts over, and one to stdout fails. The summary goes to stderr if DEST is -.
-    Backup(commands::backup::Backup),
+    Backup(commands::recovery::backup::Backup),
     /// Restore a backup as a new cluster.
     ///
     /// With --data-dir, start a node on DIR afterwards and let the others join it. With --online, the data goes
     /// directly to all nodes, so it may be more than one node holds; if that is interrupted, the cluster refuses
     /// reads and writes until it is run again. Keys keep their revisions and remaining TTLs, and new revisions are
     /// higher than any of the old cluster.
-    Restore(commands::backup::Restore),
+    Restore(commands::recovery::backup::Restore),
     /// Make a backup from the surviving data directories after a quorum is lost for good.
     ///
     /// Changes nothing in the directories. It first reports which partitions are missing or may lack writes.
     #[cfg(feature = "rocksdb")]
-    Salvage(commands::salvage::Salvage),
+    Salvage(commands::recovery::salvage::Salvage),
     /// Show the status of the responding node and its cluster.
-    Status(commands::status::Status),
+    Status(commands::cluster::status::Status),
     /// Check that every member answers and every replica is up to date; exit 1 if not.
-    Health(commands::health::Check),
+    Health(commands::cluster::health::Check),
     /// Check that every partition keeps a quorum if a node stops; exit 1 if not.
-    OkToStop(commands::health::OkToStop),
+    OkToStop(commands::cluster::health::OkToStop),
     /// Show the members of the cluster.
-    Members(commands::kv::Members),
+    Members(commands::data::kv::Members),
     /// Show replicas, leaders and load per node, hot partitions, and the moves and splits in progress.
-    Ring(commands::ring::Ring),
+    Ring(commands::cluster::ring::Ring),
     /// Show each partition with its size, request rate and nodes, and the splits that run or wait.
-    Partitions(commands::split::Partitions),
+    Partitions(commands::cluster::split::Partitions),
     /// Split partitions in two, and wait until that is done.
     ///
     /// A partition serves while it is copied, and its writes pause briefly at the end. The split waits while rebalancing
     /// is paused, or one of the partition's nodes is down or lacks space. It goes on if this command is interrupted;
     /// `tune --auto-split=off` withdraws it if it has not begun. Partitions cannot be merged again.
-    Split(commands::split::Split),
+    Split(commands::cluster::split::Split),
     /// Show pending splits and replica moves, or simulate other nodes or settings; changes nothing.
-    Plan(commands::plan::Plan),
+    Plan(commands::cluster::plan::Plan),
     /// Decommission a node: move its replicas to other nodes and wait until it has left.
-    Leave(commands::leave::Leave),
+    Leave(commands::cluster::leave::Leave),
     /// Remove a permanently failed node; its replicas are rebuilt on other nodes.
-    Remove(commands::remove::Remove),
+    Remove(commands::cluster::remove::Remove),
     /// Transfer the leadership of a partition to another of its replicas.
-    Transfer(commands::transfer::Transfer),
+    Transfer(commands::cluster::transfer::Transfer),
     /// Show or change the replication factor and the settings for splits, rebalancing and dead node detection.
-    Tune(commands::tune::Tune),
+    Tune(commands::cluster::tune::Tune),
     /// Pause rebalancing; moves and splits in progress still finish.
-    Pause(commands::tune::Pause),
+    Pause(commands::cluster::tune::Pause),
     /// Resume rebalancing.
-    Resume(commands::tune::Resume),
+    Resume(commands::cluster::tune::Resume),
     /// Show or raise the feature level, after upgrading the nodes.
     #[command(subcommand)]
-    Upgrade(commands::upgrade::Upgrade),
+    Upgrade(commands::cluster::upgrade::Upgrade),
     /// Create a CA, and certificates for nodes and clients.
     #[command(subcommand)]
     Certs(commands::security::certs::Certs),
@@ -188,10 +188,10 @@ enum Command {
     Token(commands::security::access::Token),
     /// Check a backup, or the data directory of a stopped node; exit 1 on corruption.
     #[cfg(feature = "rocksdb")]
-    Verify(commands::offline::Verify),
+    Verify(commands::recovery::offline::Verify),
     /// Summarize the data directory of a stopped node.
     #[cfg(feature = "rocksdb")]
-    Inspect(commands::offline::Inspect),
+    Inspect(commands::recovery::offline::Inspect),
     /// Print a shell completion script.
     Completion(commands::completion::Completion),
     /// Print the main man page, or write all man pages to a directory.

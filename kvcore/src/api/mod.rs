@@ -10,58 +10,41 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! Files: `node` and `client` are the handles, and `shared` opens one directory from several processes;
-//! `administration`, `backup`, `scan`, `transaction`, `update`, `expiry`, `lease`,
-//! `lock` and `watch` add operations;
-//! `op`, `batched` and `callbacks` deliver results; `options`, `settings`, `settings_table` and `input` define options;
-//! `runtime`, `system` and `fork` deal with threads and the host process.
+//! `node` and `client` are the handles. `shared` and `participant` open one directory from several processes.
+//!
+//! - `kv`, `coordination` and `admin` add operations.
+//! - `config` defines options.
+//! - `execution` runs operations and delivers their results.
+//! - `process` deals with the host process.
 
-mod access;
-mod administration;
-mod backup;
-mod batched;
-mod callbacks;
+mod admin;
 mod client;
-mod expiry;
-#[allow(unsafe_code)]
-mod fork;
-mod handle;
-mod input;
-mod lease;
-mod lock;
-mod logs;
+mod config;
+mod coordination;
+mod execution;
+mod kv;
 mod node;
-mod op;
-mod options;
 mod participant;
-mod runtime;
-mod scaling;
-mod scan;
-mod settings;
-mod settings_table;
+mod process;
 mod shared;
-mod system;
-mod transaction;
-mod update;
-mod watch;
 
 #[cfg(feature = "rocksdb")]
-pub use backup::salvage;
-pub use backup::{restore, verify_backup};
+pub use admin::backup::salvage;
+pub use admin::backup::{restore, verify_backup};
 pub use client::{Changed, Client, Entry};
-pub use fork::Process;
-pub use input::{parse_duration, resolve_path};
-pub use lease::Lease;
-pub use lock::Lock;
-pub use logs::{LogLevel, LogRecord, Logs};
+pub use config::input::{parse_duration, resolve_path};
+pub use config::options::{CallOptions, ClientOptions, Prefer, ScanOptions};
+pub use config::settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
+pub use coordination::lease::Lease;
+pub use coordination::lock::Lock;
+pub use coordination::watch::{Watch, WatchOptions};
+pub use execution::op::{Op, may_wait};
+pub use kv::scan::{Pair, Scan};
+pub use kv::transaction::Transaction;
+pub use kv::update::{Step, Update};
 pub use node::Node;
-pub use op::{Op, may_wait};
-pub use options::{CallOptions, ClientOptions, Prefer, ScanOptions};
-pub use scan::{Pair, Scan};
-pub use settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
-pub use transaction::Transaction;
-pub use update::{Step, Update};
-pub use watch::{Watch, WatchOptions};
+pub use process::fork::Process;
+pub use process::logs::{LogLevel, LogRecord, Logs};
 
 pub use crate::backup::{
     BackupInfo, BackupOptions, Destination, OnProgress, Progress, RestoreOptions, Source,

@@ -5,7 +5,7 @@ use std::thread::JoinHandle;
 
 use tokio::runtime::Handle;
 
-use super::op::may_wait;
+use super::execution::op::may_wait;
 
 /// A participant's thread. It stops, and closes the node if it runs one, when this is dropped.
 pub(super) struct Participant {

@@ -11,12 +11,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::client::Client;
+use super::config::options::ClientOptions;
+use super::execution::op::Op;
+use super::execution::runtime::{Runtime, keep_pipes_quiet};
 use super::node::{Node, prepare};
-use super::op::Op;
-use super::options::ClientOptions;
 use super::participant::Participant;
-use super::runtime::{Runtime, keep_pipes_quiet};
-use super::system;
+use super::process::system;
 use crate::client::Router;
 use crate::node::{SharedFile, SharedHost};
 use crate::rpc::{Certificates, Identity, Pool, Security};

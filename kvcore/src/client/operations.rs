@@ -8,13 +8,13 @@ use futures::{FutureExt, TryFutureExt};
 use tokio::time::Instant;
 
 use super::background::Background;
-use super::batcher::{self, Batcher};
-use super::layout::KnownLayout;
-use super::read_batcher::ReadBatcher;
+use super::batching::batcher::{self, Batcher};
+use super::batching::read_batcher::ReadBatcher;
+use super::batching::waiter::{Sending, Waiter};
 use super::retry::{self, WhenBlocked};
+use super::routing::layout::KnownLayout;
+use super::routing::way::Way;
 use super::session::Session;
-use super::waiter::{Sending, Waiter};
-use super::way::Way;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::types::{
     Budget, Change, Command, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome, Owner,

@@ -124,7 +124,7 @@ mod tests {
                 "unsafe-is-fenced",
                 "kvcore/src/wal/a.rs",
                 "unsafe { go() }",
-                "kvcore/src/api/fork.rs",
+                "kvcore/src/api/process/fork.rs",
                 "unsafe { go() }",
             ),
             ("file-name", "kvcore/src/node/utils.rs", "", "kvcore/src/node/host.rs", ""),

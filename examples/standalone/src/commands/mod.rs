@@ -1,30 +1,9 @@
-//! One module per command.
+//! The commands, grouped by what they act on.
 
-pub mod backup;
-pub mod commit;
+pub mod cluster;
 pub mod completion;
-pub mod dump;
-pub mod health;
-pub mod kv;
-pub mod leave;
-pub mod load;
-pub mod lock;
+pub mod data;
 pub mod man;
-#[cfg(feature = "rocksdb")]
-pub mod offline;
-pub mod plan;
-pub mod prefix;
-pub mod remove;
-pub mod ring;
-#[cfg(feature = "rocksdb")]
-pub mod salvage;
-pub mod scan;
+pub mod recovery;
 pub mod security;
 pub mod serve;
-pub mod split;
-pub mod status;
-pub mod transfer;
-pub mod ttl;
-pub mod tune;
-pub mod upgrade;
-pub mod watch;

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 
 use super::cursor::{ByPartition, Cursor, Origin, inherited};
 use super::quota::Quota;
-use crate::client::scan::Pair;
+use crate::client::kv::scan::Pair;
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{Error, Kind, Layout, Owner, PartitionId, Result, Revision, Room};
 

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use super::backoff::{TIMEOUT, pause_after};
 use super::buffer::Buffer;
 use super::quota::Quota;
+use crate::client::kv::scan::{Pair, Query, Scan, behind, just_behind};
 use crate::client::operations::Client;
-use crate::client::scan::{Pair, Query, Scan, behind, just_behind};
 use crate::types::watch::Filter;
 use crate::types::{Freshness, Result};
 

@@ -1,0 +1,139 @@
+//! Backup, verification, restore and salvage. `docs/recovery.md` explains when to use each.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::FutureExt;
+
+use crate::api::client::Client;
+use crate::api::config::input::make_absolute;
+use crate::api::config::options::CallOptions;
+use crate::api::execution::op::Op;
+use crate::api::execution::runtime::Runtime;
+use crate::api::process::{fork, system};
+use crate::backup::{
+    BackupInfo, BackupOptions, Destination, OnProgress, Progress, Reader, RestoreOptions, Source,
+};
+use crate::node;
+use crate::types::{Error, Kind, Result};
+
+/// How long a cancelled restore may take to stop and clean up.
+const CLEANUP: std::time::Duration = std::time::Duration::from_secs(600);
+
+impl Client {
+    /// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the start.
+    /// Leased keys, locks and elections are left out. A file gets its name only when it is complete and synced.
+    ///
+    /// # Errors
+    /// `PermissionDenied` unless the caller is an administrator; `InvalidArgument` for a file that cannot be created, is
+    /// being written, or exists and is not a backup; `Unavailable` or `Timeout` if a partition is unavailable, or if a
+    /// node stops during a backup to a stream; `Unsupported` if a node is too old; `StorageFull`, `Closed`, `Cancelled`.
+    pub fn backup(
+        &self,
+        destination: impl Into<Destination>,
+        options: BackupOptions,
+    ) -> Op<BackupInfo> {
+        self.start_backup(destination.into(), options)
+    }
+
+    fn start_backup(&self, mut destination: Destination, options: BackupOptions) -> Op<BackupInfo> {
+        if let Destination::File(path) = &mut destination {
+            make_absolute(path);
+        }
+        let timeout =
+            self.timeout(&CallOptions { timeout: options.timeout, ..CallOptions::default() });
+        self.start(|client| {
+            async move { client.backup(destination, options, timeout).await }.boxed()
+        })
+    }
+
+    /// Restores a backup file into this cluster, which must never have been written to. It may be in memory, and have any
+    /// number of nodes. The file is verified first. Other calls fail with `Unavailable` until the restore is complete; after
+    /// an interruption, call this again.
+    ///
+    /// # Errors
+    /// As [`verify_backup`]; `InvalidArgument` if the cluster has been written to, or has fewer partitions than the backup;
+    /// `PermissionDenied` unless the caller is an administrator; `Unsupported` below feature level 5; as [`put`](Client::put).
+    pub fn restore(&self, mut path: PathBuf, options: RestoreOptions) -> Op<BackupInfo> {
+        make_absolute(&mut path);
+        let timeout =
+            self.timeout(&CallOptions { timeout: options.timeout, ..CallOptions::default() });
+        self.start(|client| async move { client.restore(path, options, timeout).await }.boxed())
+    }
+}
+
+/// Reads a backup completely, and checks it.
+///
+/// # Errors
+/// `InvalidArgument` if it cannot be opened or is not a backup, `Corruption` if it is truncated or corrupt, `Unsupported`
+/// for a newer format, `Cancelled`.
+pub fn verify_backup(source: impl Into<Source>, progress: Option<OnProgress>) -> Op<BackupInfo> {
+    let verify: Work = Box::new(|source, proceed| {
+        Ok(Reader::open(source)?.read_all(&mut |_, read| proceed(read))?.0)
+    });
+    offline(source.into(), progress, verify)
+}
+
+/// Restores a backup into a data directory. A node started on it is the first of a new cluster, which others join. On
+/// failure or cancellation, what was written is removed.
+///
+/// # Errors
+/// As [`verify_backup`]; `InvalidArgument` if the directory is in use or holds a node's data; `StorageFull`, `Forked`.
+pub fn restore(
+    source: impl Into<Source>,
+    mut data_dir: PathBuf,
+    options: RestoreOptions,
+) -> Op<BackupInfo> {
+    make_absolute(&mut data_dir);
+    fork::watch();
+    if let Err(error) = crate::api::node::check_storage().and_then(|()| fork::has_engine()) {
+        return Op::ready(Err(error));
+    }
+    let progress = options.progress.clone();
+    let restore: Work = Box::new(move |source, proceed| {
+        node::restore(source, &data_dir, &options, &system::seam(), proceed)
+    });
+    offline(source.into(), progress, restore)
+}
+
+/// Locks and reads the data directories of the stopped survivors of a cluster, without changing them. The result reports
+/// what may be missing, and writes a backup. Blocks.
+///
+/// # Errors
+/// `InvalidArgument` for a directory that is missing, in use or not a data directory; `WrongCluster` if they belong to
+/// different clusters; `Corruption` if no partition can be read; `Unsupported` if a newer version wrote one.
+#[cfg(feature = "rocksdb")]
+pub fn salvage(data_dirs: &[PathBuf]) -> Result<node::Salvage> {
+    let data_dirs: Vec<_> = data_dirs.iter().map(|dir| crate::api::resolve_path(dir)).collect();
+    node::Salvage::open(&data_dirs, system::seam().clock.wall_ms())
+}
+
+/// Reads a backup. It reports its progress, and stops if that returns an error.
+type Work = Box<dyn FnOnce(Source, &dyn Fn(Progress) -> Result<()>) -> Result<BackupInfo> + Send>;
+
+/// Runs blocking work on a thread of its own. The operation completes only when that thread has ended.
+fn offline(mut source: Source, progress: Option<OnProgress>, work: Work) -> Op<BackupInfo> {
+    if let Source::File(path) = &mut source {
+        make_absolute(path);
+    }
+    let runtime = match Runtime::start("distkv-restore", 1) {
+        Ok(runtime) => runtime,
+        Err(error) => return Op::ready(Err(error)),
+    };
+    let run = async move {
+        let wanted = Arc::new(());
+        let still_wanted = Arc::downgrade(&wanted);
+        let proceed = move |read| {
+            progress.iter().for_each(|report| report(read));
+            still_wanted
+                .upgrade()
+                .map(drop)
+                .ok_or_else(|| Error::new(Kind::Cancelled, "the operation was cancelled"))
+        };
+        crate::raft::blocking(move || work(source, &proceed)).await
+    };
+    Op::spawn_settled(&runtime.handle().clone(), run.boxed(), move |result| {
+        runtime.end(CLEANUP);
+        result
+    })
+}

@@ -1,0 +1,215 @@
+//! Cluster administration methods of `Client`: status, membership, rebalancing and upgrades.
+
+use std::time::Duration;
+
+use crate::api::client::Client;
+use crate::api::config::options::CallOptions;
+use crate::api::execution::op::Op;
+use crate::node::{self, MemberStatus, Newcomer, Plan, Report, RingStatus, Status, UpgradeStatus};
+use crate::rpc::message::{self, manage, reply, request};
+use crate::types::config::{Rescale, Retune, Tuning, weight_milli};
+use crate::types::{Error, Kind, NodeId, PartitionId, Result};
+
+impl Client {
+    /// Returns the status of the responding node and its cluster.
+    ///
+    /// # Errors
+    /// `Unavailable`, `Closed`, `Cancelled`.
+    pub fn status(&self) -> Op<Status> {
+        self.report(false, |report| Ok(report.status))
+    }
+
+    /// The members of the cluster.
+    ///
+    /// # Errors
+    /// As [`status`](Client::status).
+    pub fn members(&self) -> Op<Vec<MemberStatus>> {
+        self.report(false, |report| Ok(report.members))
+    }
+
+    /// Returns replicas and leaders per node, and the replica moves in progress.
+    ///
+    /// # Errors
+    /// As [`status`](Client::status); `Unsupported` from a node of an older version.
+    pub fn ring(&self) -> Op<RingStatus> {
+        self.report(true, |report| {
+            report.ring.ok_or_else(|| {
+                Error::new(Kind::Unsupported, "the node does not support ring status; upgrade it")
+            })
+        })
+    }
+
+    /// Returns the rebalance plan, assuming that the given nodes join and leave. Changes nothing.
+    ///
+    /// # Errors
+    /// `NotFound` for a node that is not a member, `InvalidArgument` for a weight out of range or if no node
+    /// would remain; as [`status`](Client::status).
+    pub fn plan(
+        &self,
+        with: Vec<Newcomer>,
+        without: Vec<NodeId>,
+        options: CallOptions,
+    ) -> Op<Plan> {
+        self.planned(with, without, None, &options, |planned, _| node::parse(&planned.json))
+    }
+
+    pub(in crate::api) fn planned<T: Send + 'static>(
+        &self,
+        with: Vec<Newcomer>,
+        without: Vec<NodeId>,
+        change: Option<Rescale>,
+        options: &CallOptions,
+        parse: fn(message::Planned, bool) -> Result<T>,
+    ) -> Op<T> {
+        let timeout = self.timeout(options);
+        let newcomer = |one: Newcomer| {
+            let weight_milli = weight_milli(one.weight)?;
+            Ok(message::Newcomer { weight_milli, zone: one.zone.unwrap_or_default() })
+        };
+        let with: Result<Vec<_>> = with.into_iter().map(newcomer).collect();
+        let without = without.into_iter().map(|node| node.0).collect();
+        self.start(move |client| async move {
+            let question = message::Plan { with: with?, without, rescale: change.map(Into::into) };
+            match client.ask(question.into(), timeout).await? {
+                reply::Body::Planned(planned) => parse(planned, change.is_some()),
+                _ => Err(unexpected()),
+            }
+        })
+    }
+
+    /// Decommissions a member: its replicas move to other nodes, then it is removed and stops. Completes when
+    /// the request is committed; [`ring`](Client::ring) shows progress. Idempotent.
+    ///
+    /// # Errors
+    /// `NotFound`; `InvalidArgument` if no node would remain to hold its replicas, or if it is needed while
+    /// others are down; `Unavailable`, `Timeout`, `Closed`, `Cancelled`.
+    pub fn leave(&self, node: NodeId, options: CallOptions) -> Op<()> {
+        self.manage(manage::Action::Leave(message::Leave { node: node.0 }), &options)
+    }
+
+    /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
+    ///
+    /// # Errors
+    /// `NotFound`; `InvalidArgument` if the node is up, if it has the last copy of any data, or if a partition
+    /// would lose its quorum, unless `force` is set; as [`leave`](Client::leave).
+    pub fn remove(&self, node: NodeId, force: bool, options: CallOptions) -> Op<()> {
+        self.manage(manage::Action::Remove(message::Remove { node: node.0, force }), &options)
+    }
+
+    /// Transfers a partition's leadership to another replica, as long as leaders stay balanced. Completes when
+    /// the request is committed; the transfer follows once the target has caught up.
+    ///
+    /// # Errors
+    /// `NotFound` if there is no such partition or the node does not hold it; as [`leave`](Client::leave).
+    pub fn transfer(&self, partition: PartitionId, node: NodeId, options: CallOptions) -> Op<()> {
+        let transfer = message::Transfer { partition: partition.0.into(), node: node.0 };
+        self.manage(manage::Action::Transfer(transfer), &options)
+    }
+
+    /// Changes the settings for rebalancing and dead node detection, and returns the resulting settings.
+    ///
+    /// # Errors
+    /// `InvalidArgument` naming a setting out of range; as [`leave`](Client::leave).
+    pub fn tune(&self, change: Retune, options: CallOptions) -> Op<Tuning> {
+        let timeout = self.timeout(&options);
+        let tune = message::Tune {
+            moves_per_node: change.moves_per_node,
+            move_rate: change.move_rate,
+            paused: change.paused,
+            dead_node_timeout_ms: change.dead_node_timeout_ms,
+            max_dead_milli: change.max_dead_milli,
+        };
+        let action = manage::Action::Tune(tune);
+        self.start(move |client| async move {
+            let manage = message::Manage { action: Some(action) };
+            match client.ask(manage.into(), timeout).await? {
+                reply::Body::Managed(managed) => node::parse(&managed.tuning),
+                _ => Err(unexpected()),
+            }
+        })
+    }
+
+    /// What is wrong with the cluster, one sentence each. Empty if every member answers and every replica is up to date.
+    ///
+    /// # Errors
+    /// As [`ring`](Client::ring).
+    pub fn health(&self, options: CallOptions) -> Op<Vec<String>> {
+        self.problems(None, &options)
+    }
+
+    /// Why a member must not be stopped now, one sentence each. Empty if every group keeps a quorum without it.
+    ///
+    /// # Errors
+    /// `NotFound`; as [`ring`](Client::ring).
+    pub fn ok_to_stop(&self, node: NodeId, options: CallOptions) -> Op<Vec<String>> {
+        self.problems(Some(node.0), &options)
+    }
+
+    fn problems(&self, without: Option<u64>, options: &CallOptions) -> Op<Vec<String>> {
+        let timeout = self.timeout(options);
+        self.start(move |client| async move {
+            let answer = client.ask_upgraded(message::Check { without }.into(), timeout).await?;
+            Ok(message::Checked::try_from(answer)?.problems)
+        })
+    }
+
+    /// The cluster's feature level, and the levels that its members support.
+    ///
+    /// # Errors
+    /// As [`ring`](Client::ring).
+    pub fn upgrade_status(&self, options: CallOptions) -> Op<UpgradeStatus> {
+        self.upgrade(false, &options, |status| status)
+    }
+
+    /// Raises the feature level to the highest that the nodes support. Older versions can then neither join nor open
+    /// the data. Calling it again changes nothing.
+    ///
+    /// # Errors
+    /// `InvalidArgument` while a member runs an older version, `Unavailable` while one is down; as [`ring`](Client::ring).
+    pub fn finalize_upgrade(&self, options: CallOptions) -> Op<()> {
+        self.upgrade(true, &options, drop)
+    }
+
+    fn upgrade<T: Send + 'static>(
+        &self,
+        finalize: bool,
+        options: &CallOptions,
+        choose: fn(UpgradeStatus) -> T,
+    ) -> Op<T> {
+        let timeout = self.timeout(options);
+        self.start(move |client| async move {
+            let answer = client.ask_upgraded(message::Upgrade { finalize }.into(), timeout).await?;
+            let status: UpgradeStatus = node::parse(&message::Upgraded::try_from(answer)?.json)?;
+            if finalize {
+                status.check_finalized()?;
+            }
+            Ok(choose(status))
+        })
+    }
+
+    pub(in crate::api) fn manage(&self, action: manage::Action, options: &CallOptions) -> Op<()> {
+        let timeout = self.timeout(options);
+        self.start(move |client| async move {
+            let manage = message::Manage { action: Some(action) };
+            match client.ask(manage.into(), timeout).await? {
+                reply::Body::Managed(_) => Ok(()),
+                _ => Err(unexpected()),
+            }
+        })
+    }
+
+    fn report<T: Send + 'static>(&self, ring: bool, choose: fn(Report) -> Result<T>) -> Op<T> {
+        let timeout: Duration = self.timeout(&CallOptions::default());
+        self.start(move |client| async move {
+            let question = request::Body::from(message::Describe { ring, scaling: false });
+            match client.ask(question, timeout).await? {
+                reply::Body::Described(described) => choose(node::parse(&described.json)?),
+                _ => Err(unexpected()),
+            }
+        })
+    }
+}
+
+fn unexpected() -> Error {
+    Error::internal("unexpected response type for an admin request")
+}

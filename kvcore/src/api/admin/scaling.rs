@@ -1,0 +1,108 @@
+//! The methods of `Client` for splits and the replication factor.
+
+use bytes::Bytes;
+
+use crate::api::client::{Changed, Client, Entry};
+use crate::api::config::options::CallOptions;
+use crate::api::execution::op::Op;
+use crate::client::Grouping;
+use crate::node::{self, Newcomer, ScalingPlan, ScalingStatus};
+use crate::rpc::message::{self, manage};
+use crate::types::config::{Rescale, Scaling};
+use crate::types::{Change, Error, Kind, NodeId, PartitionId, Result};
+
+impl Client {
+    /// Returns each partition with its load, the splits that run or wait, and the settings.
+    ///
+    /// # Errors
+    /// As [`ring`](Client::ring).
+    pub fn scaling(&self, options: CallOptions) -> Op<ScalingStatus> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            let question = message::Describe { scaling: true, ..Default::default() };
+            let described =
+                message::Described::try_from(client.ask(question.into(), timeout).await?)?;
+            node::parse(upgraded(&described.scaling)?)
+        })
+    }
+
+    /// Changes the replication factor or the settings for splits, and returns the resulting settings. Replicas are then
+    /// added or removed one at a time; [`ring`](Client::ring) shows progress.
+    ///
+    /// # Errors
+    /// `InvalidArgument` naming a setting out of range, or for a lower factor while a node is down; `Unsupported` below feature level 6; as [`leave`](Client::leave).
+    pub fn rescale(&self, change: Rescale, options: CallOptions) -> Op<Scaling> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            let manage = message::Manage { action: Some(manage::Action::Rescale(change.into())) };
+            let managed = message::Managed::try_from(client.ask(manage.into(), timeout).await?)?;
+            node::parse(upgraded(&managed.scaling)?)
+        })
+    }
+
+    /// Asks for a partition to be split in two. Completes when the request is committed; [`scaling`](Client::scaling) shows
+    /// progress. A partition that has split already is left as it is. Partitions cannot be merged again.
+    ///
+    /// # Errors
+    /// `NotFound`; `InvalidArgument` at the limits of splitting; `Unsupported` below feature level 6; as
+    /// [`leave`](Client::leave).
+    pub fn split(&self, partition: PartitionId, options: CallOptions) -> Op<()> {
+        let split = message::Split { partition: partition.0.into() };
+        self.manage(manage::Action::Split(split), &options)
+    }
+
+    /// As [`plan`](Client::plan), assuming these settings too, and with the splits that come before the moves.
+    ///
+    /// # Errors
+    /// As [`plan`](Client::plan) and [`rescale`](Client::rescale).
+    pub fn plan_scaling(
+        &self,
+        with: Vec<Newcomer>,
+        without: Vec<NodeId>,
+        change: Rescale,
+        options: CallOptions,
+    ) -> Op<ScalingPlan> {
+        let change = Some(change).filter(|change| *change != Rescale::default());
+        self.planned(with, without, change, &options, |planned, changed| {
+            let splits = match planned.splits.is_empty() && !changed {
+                true => Vec::new(),
+                false => node::parse(upgraded(&planned.splits)?)?,
+            };
+            Ok(ScalingPlan { plan: node::parse(&planned.json)?, splits })
+        })
+    }
+
+    /// As [`batch`](Client::batch), but only the changes to one of today's partitions are atomic. After a split that saves a
+    /// transaction.
+    ///
+    /// # Errors
+    /// As [`batch`](Client::batch).
+    pub fn batch_by_partition(
+        &self,
+        changes: Vec<Change>,
+        options: CallOptions,
+    ) -> Op<Vec<Result<Changed>>> {
+        self.batch_by(Grouping::Leaf, changes, options)
+    }
+
+    /// As [`get_many`](Client::get_many), but only the keys of one of today's partitions are read at one moment. After a
+    /// split that saves their validation.
+    ///
+    /// # Errors
+    /// As [`get_many`](Client::get_many).
+    pub fn get_many_by_partition(
+        &self,
+        keys: Vec<Bytes>,
+        options: CallOptions,
+    ) -> Op<Vec<Result<Option<Entry>>>> {
+        self.get_many_by(Grouping::Leaf, keys, options)
+    }
+}
+
+/// A part of an answer that older versions leave empty.
+fn upgraded(json: &[u8]) -> Result<&[u8]> {
+    match json.is_empty() {
+        true => Err(Error::new(Kind::Unsupported, "the node does not support splits; upgrade it")),
+        false => Ok(json),
+    }
+}

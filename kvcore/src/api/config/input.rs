@@ -1,0 +1,113 @@
+//! Paths, durations and endpoints as users write them, for the CLI and all bindings.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::types::config::check_address;
+use crate::types::{Error, Kind, Result};
+
+/// Makes a path absolute. A first component `~` means the home directory, unless the literal path names a file or a
+/// directory that is not empty.
+pub fn resolve_path(path: &Path) -> PathBuf {
+    let path = expand_home(path, std::env::home_dir, has_content);
+    std::path::absolute(&path).unwrap_or(path)
+}
+
+/// Resolves a path on the caller's thread, which may change its working directory as soon as the call returns.
+/// Symbolic links stay, since certificate rotation may replace them.
+pub(in crate::api) fn make_absolute(path: &mut PathBuf) {
+    *path = resolve_path(path);
+}
+
+fn has_content(path: &Path) -> bool {
+    path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+}
+
+fn expand_home(
+    path: &Path,
+    home: impl FnOnce() -> Option<PathBuf>,
+    has_content: impl FnOnce(&Path) -> bool,
+) -> PathBuf {
+    let rest = path.strip_prefix("~").ok().filter(|_| !has_content(path));
+    rest.and_then(|rest| Some(home()?.join(rest))).unwrap_or_else(|| path.to_owned())
+}
+
+/// Parses a number of seconds, such as `0.25`, or a duration with units, such as `250ms` or `1h30m`.
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    match text.parse::<f64>() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => humantime::parse_duration(text).ok(),
+    }
+}
+
+/// The `HOST:PORT` of an endpoint, which may be written as an `http://` or `https://` URL.
+///
+/// # Errors
+/// `InvalidArgument` if it does not parse, or its scheme contradicts `tls`.
+pub(in crate::api) fn endpoint(text: &str, tls: bool) -> Result<String> {
+    let text = text.trim();
+    let refused = |cause: &str| Error::new(Kind::InvalidArgument, cause).with("address", text);
+    let address = match text.split_once("://") {
+        None => text,
+        Some((scheme, rest)) => match (scheme.to_ascii_lowercase().as_str(), tls) {
+            ("http", false) | ("https", true) => rest.strip_suffix('/').unwrap_or(rest),
+            ("https", false) => {
+                return Err(refused("an https:// address needs TLS; set tls_ca or tls_dir"));
+            }
+            ("http", true) => {
+                return Err(refused(
+                    "an http:// address is plaintext, but TLS is configured; use https://",
+                ));
+            }
+            _ => return Err(refused("unknown scheme; use http://, https:// or HOST:PORT")),
+        },
+    };
+    check_address(address)?;
+    Ok(address.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leading_tilde_is_the_home_directory_unless_the_literal_path_has_content() {
+        let expand = |path: &str, exists| {
+            expand_home(Path::new(path), || Some("/home/ada".into()), |_| exists)
+        };
+        assert_eq!(expand("~/data", false), Path::new("/home/ada/data"));
+        assert_eq!(expand("~", false), Path::new("/home/ada"));
+        assert_eq!(expand("~/data", true), Path::new("~/data"));
+        for literal in ["./~/data", "~data", "data/~", "/~"] {
+            assert_eq!(expand(literal, false), Path::new(literal));
+        }
+    }
+
+    #[test]
+    fn durations_are_seconds_or_have_units() {
+        for (text, millis) in
+            [("5", 5000), ("0.25", 250), ("5s", 5000), ("1.5s", 1500), ("1m 250ms", 60_250)]
+        {
+            assert_eq!(parse_duration(text), Some(Duration::from_millis(millis)), "{text}");
+        }
+        for text in ["", "-1", "nan", "inf", "5 parsecs", "s"] {
+            assert_eq!(parse_duration(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_scheme_must_agree_with_the_tls_settings() {
+        for (text, tls) in [(" db:1", true), ("http://db:1/", false), ("HTTPS://db:1", true)] {
+            assert_eq!(endpoint(text, tls).unwrap(), "db:1");
+        }
+        for (text, tls, remedy) in [
+            ("https://db:1", false, "tls_ca"),
+            ("http://db:1", true, "https://"),
+            ("redis://db:1", false, "HOST:PORT"),
+            ("http://db", false, "HOST:PORT"),
+            ("http://db:1/path", false, "HOST:PORT"),
+        ] {
+            assert!(endpoint(text, tls).unwrap_err().message().contains(remedy), "{text}");
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Options, as structs and by name.
+//!
+//! - `options` are those of clients, calls and scans.
+//! - `settings` sets an option by its name in `settings_table`.
+//! - `input` parses paths, durations and endpoints.
+
+pub(super) mod input;
+pub(super) mod options;
+pub(super) mod settings;
+mod settings_table;

@@ -1,0 +1,9 @@
+//! Runs operations and delivers their results. Each file imports only those listed before it.
+//!
+//! - `callbacks` runs the callbacks of users.
+//! - `runtime` starts and stops the threads.
+//! - `op` is the handle of one operation.
+
+pub(super) mod callbacks;
+pub(super) mod op;
+pub(super) mod runtime;

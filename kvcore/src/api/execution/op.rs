@@ -1,0 +1,563 @@
+//! `Op`: the handle of an asynchronous operation. It always completes, and yields its result at most once.
+
+use std::any::Any;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
+
+use super::callbacks::{self, Callback, in_callback, run};
+use super::runtime::keep_pipes_quiet;
+use crate::types::{Condvar, Error, Kind, Result};
+
+/// The longest one wait, far enough away for any caller and near enough for any clock.
+const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// An asynchronous operation, whose result can be taken once.
+///
+/// It always completes: by its deadline, by [`cancel`](Op::cancel), or when its node or client closes. Dropping
+/// it neither cancels nor waits. The operation continues and its result is discarded, except that a result that
+/// must not be lost, such as a scan page, is returned to its source.
+pub struct Op<T> {
+    shared: Arc<Shared<T>>,
+    work: Work,
+}
+
+/// What brings the result.
+enum Work {
+    /// It was there from the beginning.
+    Done,
+    Task(AbortHandle),
+    /// Something that others need as well; on that runtime.
+    Joint(Handle),
+}
+
+struct Shared<T> {
+    state: Mutex<State<T>>,
+    ready: Condvar,
+    cancelled: AtomicBool,
+    /// What becomes of a result that nobody takes.
+    put_back: Option<PutBack<T>>,
+    /// Whether nobody will. Looked at and changed with the state locked.
+    abandoned: AtomicBool,
+}
+
+/// What is held until an operation is over.
+type Held = Arc<dyn Any + Send + Sync>;
+type PutBack<T> = Box<dyn Fn(T) + Send + Sync>;
+
+enum State<T> {
+    Pending { waker: Option<Waker>, callback: Option<Callback>, held: Option<Held> },
+    Ready(Result<T>),
+    Taken,
+}
+
+impl<T: Send + 'static> Op<T> {
+    /// Runs `work` on a runtime.
+    pub(crate) fn spawn<F>(runtime: &Handle, work: F) -> Op<T>
+    where
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        Op::run(runtime, async move { work.await.map(|result| (result, ())) }, None)
+    }
+
+    /// The same for a result that must not get lost: one that nobody takes is put back. With it comes what is
+    /// held until it is where it belongs.
+    pub(crate) fn spawn_kept<F, H>(
+        runtime: &Handle,
+        work: F,
+        put_back: impl Fn(T) + Send + Sync + 'static,
+    ) -> Op<T>
+    where
+        F: Future<Output = Result<(T, H)>> + Send + 'static,
+        H: Send + 'static,
+    {
+        Op::run(runtime, work, Some(Box::new(put_back)))
+    }
+
+    fn run<F, H>(runtime: &Handle, work: F, put_back: Option<PutBack<T>>) -> Op<T>
+    where
+        F: Future<Output = Result<(T, H)>> + Send + 'static,
+        H: Send + 'static,
+    {
+        let shared = Shared::pending(put_back);
+        let finish = Finish { shared: shared.clone() };
+        let task = spawn(
+            runtime,
+            Box::pin(async move {
+                match work.await {
+                    Ok((result, held)) => {
+                        finish.with(Ok(result));
+                        drop(held);
+                    }
+                    Err(error) => finish.with(Err(error)),
+                }
+            }),
+        );
+        Op { shared, work: Work::Task(task) }
+    }
+
+    /// Runs `work` on a runtime, and then `settle` on a thread of its own, which may block, with what came of it:
+    /// the operation is over when that is. Cancelling ends the work; it is settled all the same.
+    pub(in crate::api) fn spawn_settled<U, F>(
+        runtime: &Handle,
+        work: F,
+        settle: impl FnOnce(Result<U>) -> Result<T> + Send + 'static,
+    ) -> Op<T>
+    where
+        F: Future<Output = Result<U>> + Send + 'static,
+        U: Send + 'static,
+    {
+        let shared = Shared::pending(None);
+        let finish = Finish { shared: shared.clone() };
+        let (task, waiter) = (runtime.spawn(work), runtime.clone());
+        let abort = task.abort_handle();
+        let see_to_its_end = move || {
+            keep_pipes_quiet();
+            let done = waiter.block_on(task).unwrap_or_else(|error| {
+                Err(if error.is_panic() { panicked() } else { cancelled() })
+            });
+            finish.with(settle(done));
+        };
+        match std::thread::Builder::new().name("distkv-settle".into()).spawn(see_to_its_end) {
+            Ok(_) => Op { shared, work: Work::Task(abort) },
+            Err(error) => {
+                abort.abort();
+                Op::ready(Err(
+                    Error::new(Kind::Internal, "a thread cannot be started").because(error)
+                ))
+            }
+        }
+    }
+
+    /// An operation that is over when somebody finishes it, or gives that up: it shares its work with others, which
+    /// goes on on a runtime.
+    pub(in crate::api) fn joint(runtime: &Handle) -> (Op<T>, Finish<T>) {
+        let shared = Shared::pending(None);
+        (Op { shared: shared.clone(), work: Work::Joint(runtime.clone()) }, Finish { shared })
+    }
+
+    /// Holds something until the operation is over.
+    pub(in crate::api) fn hold(&self, thing: Held) {
+        if let State::Pending { held, .. } = &mut *self.shared.state.lock() {
+            *held = Some(thing);
+        }
+    }
+
+    /// Creates a completed operation, for example to report an invalid argument.
+    pub fn ready(result: Result<T>) -> Op<T> {
+        let shared = Shared::pending(None);
+        shared.finish(result);
+        Op { shared, work: Work::Done }
+    }
+
+    /// Blocks until the operation completes, and takes the result.
+    ///
+    /// # Errors
+    /// The operation's own; `WouldDeadlock` inside a callback of [`on_ready`](Op::on_ready): the operation then
+    /// continues, as if it had been dropped. [`may_wait`] checks this in advance.
+    pub fn wait(self) -> Result<T> {
+        loop {
+            if let Some(result) = self.wait_for(LONGEST) {
+                return result;
+            }
+        }
+    }
+
+    /// Waits up to the given timeout (capped at a year), and takes the result if it is ready.
+    pub fn wait_for(&self, patience: Duration) -> Option<Result<T>> {
+        match self.state_within(patience) {
+            Ok(mut state) => take(&mut state),
+            Err(error) => Some(Err(error)),
+        }
+    }
+
+    /// Waits up to the given timeout (capped at a year), and returns whether the result is ready, without taking
+    /// it.
+    ///
+    /// # Errors
+    /// `WouldDeadlock` inside a callback of [`on_ready`](Op::on_ready).
+    pub fn is_ready_within(&self, patience: Duration) -> Result<bool> {
+        Ok(!matches!(*self.state_within(patience)?, State::Pending { .. }))
+    }
+
+    /// The state once there is a result, or the time is up.
+    fn state_within(&self, patience: Duration) -> Result<MutexGuard<'_, State<T>>> {
+        may_wait()?;
+        let until = Instant::now() + patience.min(LONGEST);
+        let mut state = self.shared.state.lock();
+        while matches!(*state, State::Pending { .. }) {
+            let left = until.saturating_duration_since(Instant::now());
+            if self.shared.ready.wait_for(&mut state, left) {
+                break;
+            }
+        }
+        Ok(state)
+    }
+
+    /// Whether the operation has completed.
+    pub fn is_ready(&self) -> bool {
+        !matches!(*self.shared.state.lock(), State::Pending { .. })
+    }
+
+    /// Runs `callback` once on completion, or immediately if already complete. The callback runs on a thread of
+    /// the runtime and must be short. A second callback replaces the first one. A callback that panics is logged
+    /// and has no other effect.
+    pub fn on_ready(&self, callback: impl FnOnce() + Send + 'static) {
+        self.call_back(Box::new(callback), |callback| callback);
+    }
+
+    /// Like [`on_ready`](Op::on_ready), for a callback that may block. Such callbacks run one at a time on a
+    /// separate thread, or during shutdown on the thread that stops the runtime. If the operation is already
+    /// complete, the callback runs on the calling thread before this returns.
+    pub fn on_ready_apart(&self, callback: impl FnOnce() + Send + 'static) {
+        self.call_back(Box::new(callback), |callback| {
+            Box::new(move || callbacks::run_apart(callback))
+        });
+    }
+
+    /// Calls back at once, or later what `later` makes of it.
+    fn call_back(&self, callback: Callback, later: impl FnOnce(Callback) -> Callback) {
+        let mut state = self.shared.state.lock();
+        if let State::Pending { callback: slot, .. } = &mut *state {
+            *slot = Some(later(callback));
+            return;
+        }
+        drop(state);
+        run(callback);
+    }
+
+    /// Returns the error of a failed operation, without taking the result.
+    pub fn error(&self) -> Option<Error> {
+        match &*self.shared.state.lock() {
+            State::Ready(Err(error)) => Some(error.again()),
+            _ => None,
+        }
+    }
+
+    /// Takes the result if it is ready.
+    pub fn take(&self) -> Option<Result<T>> {
+        take(&mut self.shared.state.lock())
+    }
+
+    /// Fails the operation with `Cancelled` unless it is complete. A request already sent may still take effect.
+    pub fn cancel(&self) {
+        self.shared.cancelled.store(true, Ordering::Release);
+        match &self.work {
+            Work::Done => {}
+            Work::Task(task) => task.abort(),
+            Work::Joint(runtime) => {
+                let shared = self.shared.clone();
+                // There, like all that ends: the caller may hold a lock that his callback takes.
+                spawn(runtime, Box::pin(async move { shared.finish(Err(cancelled())) }));
+            }
+        }
+    }
+}
+
+impl Op<()> {
+    /// Completes when `signal` does. It fails only if it is cancelled, not if the runtime ends.
+    pub(in crate::api) fn signal(runtime: &Handle, signal: BoxFuture<'static, ()>) -> Op<()> {
+        struct Signalled(Arc<Shared<()>>);
+        impl Drop for Signalled {
+            fn drop(&mut self) {
+                self.0.finish(if self.0.cancelled.load(Ordering::Acquire) {
+                    Err(cancelled())
+                } else {
+                    Ok(())
+                });
+            }
+        }
+        let shared = Shared::pending(None);
+        let signalled = Signalled(shared.clone());
+        let task = spawn(runtime, signal.map(move |()| drop(signalled)).boxed());
+        Op { shared, work: Work::Task(task) }
+    }
+}
+
+impl<T> Future for Op<T> {
+    type Output = Result<T>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<T>> {
+        let mut state = self.shared.state.lock();
+        if let State::Pending { waker, .. } = &mut *state {
+            *waker = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        match take(&mut state) {
+            Some(result) => Poll::Ready(result),
+            None => Poll::Pending,
+        }
+    }
+}
+
+/// Takes a boxed future, because Tokio compiles about 10 KB of task code for each type that is spawned.
+fn spawn(runtime: &Handle, task: BoxFuture<'static, ()>) -> AbortHandle {
+    runtime.spawn(task).abort_handle()
+}
+
+fn take<T>(state: &mut State<T>) -> Option<Result<T>> {
+    match std::mem::replace(state, State::Taken) {
+        State::Ready(result) => Some(result),
+        State::Taken => Some(Err(Error::new(Kind::InvalidArgument, "the result was taken before"))),
+        pending @ State::Pending { .. } => {
+            *state = pending;
+            None
+        }
+    }
+}
+
+/// Checks that this thread may wait for an operation.
+///
+/// # Errors
+/// `WouldDeadlock` in the middle of a callback.
+pub fn may_wait() -> Result<()> {
+    if in_callback() {
+        let why = "a callback may not wait for another operation";
+        return Err(Error::new(Kind::WouldDeadlock, why));
+    }
+    Ok(())
+}
+
+impl<T> Drop for Op<T> {
+    fn drop(&mut self) {
+        let Some(put_back) = &self.shared.put_back else { return };
+        let mut state = self.shared.state.lock();
+        self.shared.abandoned.store(true, Ordering::Release);
+        if !matches!(*state, State::Ready(_)) {
+            return;
+        }
+        let unclaimed = std::mem::replace(&mut *state, State::Taken);
+        drop(state);
+        if let State::Ready(Ok(result)) = unclaimed {
+            put_back(result);
+        }
+    }
+}
+
+impl<T> Shared<T> {
+    fn pending(put_back: Option<PutBack<T>>) -> Arc<Shared<T>> {
+        Arc::new(Shared {
+            state: Mutex::new(State::Pending { waker: None, callback: None, held: None }),
+            ready: Condvar::default(),
+            cancelled: AtomicBool::new(false),
+            put_back,
+            abandoned: AtomicBool::new(false),
+        })
+    }
+
+    fn finish(&self, result: Result<T>) {
+        let mut state = self.state.lock();
+        if !matches!(*state, State::Pending { .. }) {
+            return;
+        }
+        let put_back = self.put_back.as_ref();
+        let put_back = put_back.filter(|_| self.abandoned.load(Ordering::Acquire));
+        let (after, unclaimed) = match (result, put_back) {
+            (Ok(result), Some(put_back)) => (State::Taken, Some((result, put_back))),
+            (result, _) => (State::Ready(result), None),
+        };
+        let before = std::mem::replace(&mut *state, after);
+        drop(state);
+        if let Some((result, put_back)) = unclaimed {
+            put_back(result);
+        }
+        self.ready.notify_all();
+        if let State::Pending { waker, callback, held } = before {
+            drop(held);
+            if let Some(waker) = waker {
+                waker.wake();
+            }
+            if let Some(callback) = callback {
+                run(callback);
+            }
+        }
+    }
+}
+
+/// Finishes the operation, whatever happens to the task that holds this: a panic, an abort or the
+/// end of the runtime all drop it.
+pub(in crate::api) struct Finish<T> {
+    shared: Arc<Shared<T>>,
+}
+
+impl<T> Finish<T> {
+    pub(in crate::api) fn with(self, result: Result<T>) {
+        self.shared.finish(result);
+    }
+
+    /// Whether the operation was cancelled.
+    pub(in crate::api) fn is_cancelled(&self) -> bool {
+        self.shared.cancelled.load(Ordering::Acquire)
+    }
+}
+
+impl<T> Drop for Finish<T> {
+    fn drop(&mut self) {
+        let error = if std::thread::panicking() {
+            panicked()
+        } else if self.shared.cancelled.load(Ordering::Acquire) {
+            cancelled()
+        } else {
+            Error::new(Kind::Cancelled, "the operation's node or client was closed")
+        };
+        self.shared.finish(Err(error));
+    }
+}
+
+fn panicked() -> Error {
+    Error::internal("an operation panicked")
+}
+
+fn cancelled() -> Error {
+    Error::new(Kind::Cancelled, "the operation was cancelled")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    fn runtime() -> tokio::runtime::Runtime {
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap()
+    }
+
+    #[test]
+    fn waits_and_takes_once() {
+        let runtime = runtime();
+        let (open, gate) = tokio::sync::oneshot::channel::<()>();
+        let op = Op::spawn(runtime.handle(), async move {
+            gate.await.map_err(|_| Error::internal("gate"))?;
+            Ok(7)
+        });
+        assert!(!op.is_ready());
+        assert!(op.wait_for(Duration::from_millis(1)).is_none());
+        open.send(()).unwrap();
+        assert_eq!(op.wait_for(Duration::from_secs(30)).unwrap().unwrap(), 7);
+        assert_eq!(op.take().unwrap().unwrap_err().kind(), Kind::InvalidArgument);
+    }
+
+    #[test]
+    fn who_cancels_does_not_run_the_callback_himself() {
+        let runtime = runtime();
+        let (op, _finish) = Op::<()>::joint(runtime.handle());
+        let (tell, told) = mpsc::channel();
+        op.on_ready(move || tell.send(std::thread::current().id()).unwrap());
+        op.cancel();
+        assert_ne!(told.recv().unwrap(), std::thread::current().id());
+        assert_eq!(op.wait().unwrap_err().kind(), Kind::Cancelled);
+    }
+
+    #[test]
+    fn what_must_not_get_lost_is_put_back_unless_it_is_taken() {
+        let runtime = runtime();
+        let (say, back) = mpsc::channel();
+        let kept = |work: tokio::sync::oneshot::Receiver<i32>| {
+            let say = say.clone();
+            let work = async move { Ok((work.await.unwrap_or(0), ())) };
+            Op::spawn_kept(runtime.handle(), work, move |result| say.send(result).unwrap())
+        };
+        // Given up before it is there, given up after, and taken.
+        let (open, gate) = tokio::sync::oneshot::channel();
+        let (tell, called) = mpsc::channel();
+        let op = kept(gate);
+        op.on_ready(move || tell.send(()).unwrap());
+        drop(op);
+        open.send(1).unwrap();
+        assert_eq!(back.recv_timeout(Duration::from_secs(30)), Ok(1));
+        called.recv_timeout(Duration::from_secs(30)).unwrap();
+        let (open, gate) = tokio::sync::oneshot::channel();
+        let op = kept(gate);
+        let (tell, called) = mpsc::channel();
+        op.on_ready(move || tell.send(()).unwrap());
+        open.send(2).unwrap();
+        called.recv_timeout(Duration::from_secs(30)).unwrap();
+        drop(op);
+        assert_eq!(back.try_recv(), Ok(2));
+        let (open, gate) = tokio::sync::oneshot::channel();
+        let op = kept(gate);
+        open.send(3).unwrap();
+        assert_eq!(op.wait().unwrap(), 3);
+        assert!(back.try_recv().is_err());
+    }
+
+    #[test]
+    fn a_cancelled_or_orphaned_operation_ends() {
+        let runtime = runtime();
+        let op: Op<()> = Op::spawn(runtime.handle(), std::future::pending());
+        op.cancel();
+        assert_eq!(op.wait().unwrap_err().kind(), Kind::Cancelled);
+
+        let op: Op<()> = Op::spawn(runtime.handle(), std::future::pending());
+        runtime.shutdown_background();
+        assert_eq!(op.wait().unwrap_err().kind(), Kind::Cancelled);
+    }
+
+    #[test]
+    fn a_panicking_operation_ends_as_internal() {
+        let runtime = runtime();
+        let op: Op<()> = Op::spawn(runtime.handle(), async { panic!("on purpose") });
+        assert_eq!(op.wait().unwrap_err().kind(), Kind::Internal);
+    }
+
+    #[test]
+    fn calls_back_once_and_forbids_waiting_inside() {
+        let runtime = runtime();
+        let (open, gate) = tokio::sync::oneshot::channel::<()>();
+        let op = Op::spawn(runtime.handle(), async move {
+            gate.await.map_err(|_| Error::internal("gate"))?;
+            Ok(())
+        });
+        let (say, heard) = mpsc::channel();
+        let late = say.clone();
+        op.on_ready(move || {
+            let inner = Op::ready(Ok(1));
+            say.send(inner.wait().unwrap_err().kind()).unwrap();
+        });
+        open.send(()).unwrap();
+        assert_eq!(heard.recv_timeout(Duration::from_secs(30)).unwrap(), Kind::WouldDeadlock);
+        op.on_ready(move || late.send(Kind::Closed).unwrap());
+        assert_eq!(heard.recv().unwrap(), Kind::Closed);
+    }
+
+    #[test]
+    fn a_panicking_callback_harms_nobody() {
+        let runtime = runtime();
+        let (open, gate) = tokio::sync::oneshot::channel::<()>();
+        // The callback runs while the operation's own panic unwinds.
+        let op: Op<()> = Op::spawn(runtime.handle(), async move {
+            drop(gate.await);
+            panic!("on purpose")
+        });
+        op.on_ready(|| panic!("on purpose, too"));
+        open.send(()).unwrap();
+        assert_eq!(op.wait().unwrap_err().kind(), Kind::Internal);
+        // On this thread, which may wait again afterwards.
+        Op::ready(Ok(1)).on_ready(|| panic!("on purpose, once more"));
+        let op = Op::spawn(runtime.handle(), async { Ok(3) });
+        assert_eq!(op.wait().unwrap(), 3);
+    }
+
+    #[test]
+    fn an_endless_wait_is_a_long_one() {
+        let runtime = runtime();
+        let op = Op::spawn(runtime.handle(), async { Ok(3) });
+        assert_eq!(op.wait_for(Duration::MAX).unwrap().unwrap(), 3);
+    }
+
+    #[test]
+    fn can_be_awaited() {
+        let runtime = runtime();
+        let op = Op::spawn(runtime.handle(), async { Ok(3) });
+        assert_eq!(runtime.block_on(op).unwrap(), 3);
+    }
+}

@@ -1,0 +1,70 @@
+//! Starts the puts and gets that share a request with others. They need no task of their own.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::api::client::{Client, Entry};
+use crate::api::execution::op::{Finish, Op};
+use crate::api::execution::runtime::enter;
+use crate::client::{self, Found, ReadResult, Waiter};
+use crate::types::{Freshness, Outcome, Result, Revision};
+
+/// Completes an operation with its result from a batch.
+struct Caller<T> {
+    finish: Finish<T>,
+    /// The call goes on if the last handle is dropped while it is in flight.
+    _client: Client,
+}
+
+impl Waiter for Caller<Revision> {
+    fn has_given_up(&self) -> bool {
+        self.finish.is_cancelled()
+    }
+
+    fn tell(self: Box<Self>, outcome: Result<Outcome>) {
+        self.finish.with(outcome.and_then(client::revision));
+    }
+}
+
+impl Waiter<ReadResult> for Caller<Option<Entry>> {
+    fn has_given_up(&self) -> bool {
+        self.finish.is_cancelled()
+    }
+
+    fn tell(self: Box<Self>, result: Result<ReadResult>) {
+        self.finish.with(result.and_then(Found::of).map(Entry::of));
+    }
+}
+
+impl Client {
+    /// Starts a put in a batch, or returns its key and value if it cannot join one.
+    pub(in crate::api) fn put_batched(
+        &self,
+        pair: (Bytes, Bytes),
+        timeout: Duration,
+    ) -> std::result::Result<Op<Revision>, (Bytes, Bytes)> {
+        let Ok(client) = self.opened() else { return Err(pair) };
+        let Some(_inside) = enter(self.runtime()) else { return Err(pair) };
+        let (put, finish) = Op::joint(self.runtime());
+        let waiter = || -> Box<dyn Waiter> { Box::new(Caller { finish, _client: self.clone() }) };
+        put.hold(client.put_for(waiter, pair, timeout)?);
+        Ok(put)
+    }
+
+    /// Starts a get in a batch, if it can join one.
+    pub(in crate::api) fn get_batched(
+        &self,
+        key: &Bytes,
+        freshness: Freshness,
+        timeout: Duration,
+    ) -> Option<Op<Option<Entry>>> {
+        let (client, _inside) = (self.opened().ok()?, enter(self.runtime())?);
+        let (get, finish) = Op::joint(self.runtime());
+        let waiter = || -> Box<dyn Waiter<ReadResult>> {
+            Box::new(Caller { finish, _client: self.clone() })
+        };
+        get.hold(client.get_for(waiter, key, freshness, timeout)?);
+        Some(get)
+    }
+}

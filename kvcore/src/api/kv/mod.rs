@@ -1,0 +1,11 @@
+//! Key-value operations beyond the basic ones in `client`.
+//!
+//! - `batched` starts the puts and gets that share a request.
+//! - `scan` reads a range.
+//! - `transaction` has transactions, counters and operations on prefixes.
+//! - `update` is the read-modify-write of one key.
+
+mod batched;
+pub(super) mod scan;
+pub(super) mod transaction;
+pub(super) mod update;

@@ -1,0 +1,100 @@
+//! `Scan`: a paginated range scan. A page that is fetched but not taken is returned again.
+
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+use crate::api::client::Client;
+use crate::api::config::options::ScanOptions;
+use crate::api::execution::op::Op;
+use crate::client;
+pub use crate::client::Pair;
+use crate::types::{Consistency, Result};
+
+/// An ordered, paginated scan of a key range, with bounded read-ahead.
+///
+/// Each page of a partition comes from one point-in-time view, at the requested consistency level. Different
+/// pages and partitions use different views. A key that exists throughout the scan is returned exactly once,
+/// despite concurrent writes, leader changes and replica moves.
+///
+/// Large values are fetched individually at the same consistency level, so they may be newer than their page; a
+/// key deleted by then is skipped. The threshold is 8 MiB divided by the partition count, clamped to between 16
+/// KiB and 1 MiB: 128 KiB with 64 partitions.
+///
+/// Cheap to clone; clones share the position. Usable from any thread; calls are serialized.
+#[derive(Clone)]
+pub struct Scan {
+    client: Client,
+    scan: Arc<Mutex<client::Scan>>,
+    reverse: bool,
+    /// What was handed to somebody who did not take it.
+    returned: Arc<parking_lot::Mutex<Vec<Pair>>>,
+    consistency: Arc<parking_lot::Mutex<Option<Consistency>>>,
+}
+
+impl Client {
+    /// Creates an ordered scan of a key range across all partitions. Nothing is read before the first
+    /// [`Scan::next`].
+    ///
+    /// # Errors
+    /// None at present; failures are reported by [`Scan::next`].
+    pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
+        let (over, timeout) = self.parts();
+        let query = options.query(timeout);
+        let reverse = query.reverse;
+        let scan = Arc::new(Mutex::new(client::Scan::new(over, query)));
+        Ok(Scan {
+            client: self.clone(),
+            scan,
+            reverse,
+            returned: Arc::default(),
+            consistency: Arc::default(),
+        })
+    }
+}
+
+impl Scan {
+    /// The weakest consistency level of the pages read so far: the requested one or stronger. `None` before the
+    /// first page, or if nodes of an older version responded.
+    pub fn consistency(&self) -> Option<Consistency> {
+        *self.consistency.lock()
+    }
+
+    /// Returns the next pairs, up to about a thousand, or none at the end. After an error, or if the result was
+    /// never taken, the next call resumes at the same position.
+    ///
+    /// # Errors
+    /// `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`, `Corruption`, `Internal`.
+    pub fn next(&self) -> Op<Vec<Pair>> {
+        // The end needs no task. A call in progress holds the lock until its result is delivered or returned.
+        if self.client.opened().is_ok()
+            && let Ok(scan) = self.scan.try_lock()
+            && scan.is_finished()
+            && self.returned.lock().is_empty()
+        {
+            return Op::ready(Ok(Vec::new()));
+        }
+        let (scan, returned) = (Arc::clone(&self.scan), Arc::clone(&self.returned));
+        let consistency = Arc::clone(&self.consistency);
+        let work = async move {
+            let mut scan = scan.lock_owned().await;
+            let again = std::mem::take(&mut *returned.lock());
+            let pairs = if again.is_empty() { scan.next().await? } else { again };
+            *consistency.lock() = scan.consistency();
+            Ok((pairs, scan))
+        };
+        let scan = self.clone();
+        self.client.start_kept(work, move |pairs| scan.give_back(pairs))
+    }
+
+    /// Pushes back unused pairs from the last page. They are returned next, in order.
+    pub fn give_back(&self, pairs: impl IntoIterator<Item = Pair>) {
+        let mut returned = self.returned.lock();
+        returned.extend(pairs);
+        // A call that was given up early may have got its turn after the next one, and what comes after.
+        returned.sort_by(|one, other| match self.reverse {
+            true => other.key.cmp(&one.key),
+            false => one.key.cmp(&other.key),
+        });
+    }
+}

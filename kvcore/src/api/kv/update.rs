@@ -1,0 +1,210 @@
+//! Atomic read-modify-write of one key, as a compare-and-swap loop on its revision.
+
+use std::future::{self, Future};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{Mutex, mpsc, oneshot};
+
+use crate::api::client::{Client, Entry};
+use crate::api::config::options::CallOptions;
+use crate::api::execution::callbacks;
+use crate::api::execution::op::{self, Op};
+use crate::types::{Consistency, Error, Kind, Result, Revision};
+
+/// A value that was found, and where what is made of it goes.
+type Question = (Option<Entry>, oneshot::Sender<Option<Bytes>>);
+
+/// A read-modify-write that the caller drives step by step. Dropping it abandons the update.
+pub struct Update {
+    client: Client,
+    state: Arc<Mutex<State>>,
+}
+
+/// The next step of an update.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The current entry, from which to compute the new value; `None` if the key is absent.
+    Found(Option<Entry>),
+    /// The update is complete: the new revision, or `None` if no change was requested.
+    Over(Option<Revision>),
+}
+
+struct State {
+    update: Op<Option<Revision>>,
+    questions: mpsc::Receiver<Question>,
+    /// Where what is made of the last value goes.
+    answer: Option<oneshot::Sender<Option<Bytes>>>,
+}
+
+impl Client {
+    /// Reads a value, applies `change`, and writes the result if the key is unchanged. Retries conflicts with
+    /// backoff, within the call's timeout and for at most 1000 attempts. Returns the new revision, or `None` if
+    /// `change` requested no write. `change` runs on a library thread and must not block. It may run several
+    /// times; only its last result is written.
+    ///
+    /// # Errors
+    /// `Conflict` if every attempt conflicted; `InvalidArgument` if there is a condition among the options; as
+    /// [`put`](Client::put) and [`get`](Client::get).
+    pub fn update(
+        &self,
+        key: Bytes,
+        mut change: impl FnMut(Option<Entry>) -> Option<Bytes> + Send + 'static,
+        options: CallOptions,
+    ) -> Op<Option<Revision>> {
+        self.start_update(key, move |found| future::ready(Ok(change(found))), options)
+    }
+
+    /// Like `update`, for a `change` that may block or fail. It is called and dropped on the callback thread;
+    /// see [`Op::on_ready_apart`].
+    ///
+    /// # Errors
+    /// As [`update`](Client::update), and any error from `change`, with nothing changed.
+    pub fn update_apart(
+        &self,
+        key: Bytes,
+        change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>> + Send + 'static,
+        options: CallOptions,
+    ) -> Op<Option<Revision>> {
+        let change = Apart::new(change);
+        self.start_update(key, move |found| change.call(found), options)
+    }
+
+    /// Blocking form of `update`. `change` runs on the calling thread and may block; its error aborts the
+    /// update.
+    ///
+    /// # Errors
+    /// As [`update`](Client::update), and any error from `change`, with nothing changed; `WouldDeadlock` inside
+    /// a callback.
+    pub fn update_here(
+        &self,
+        key: Bytes,
+        mut change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>>,
+        options: CallOptions,
+    ) -> Result<Option<Revision>> {
+        op::may_wait()?;
+        let update = self.begin_update(key, options);
+        let mut made = None;
+        loop {
+            match update.next(made).wait()? {
+                Step::Found(found) => made = change(found)?,
+                Step::Over(revision) => return Ok(revision),
+            }
+        }
+    }
+
+    /// Starts an update that is driven with [`Update::next`], for callers that can neither block nor take
+    /// callbacks.
+    pub fn begin_update(&self, key: Bytes, options: CallOptions) -> Update {
+        // There is one question at a time.
+        let (ask, questions) = mpsc::channel::<Question>(1);
+        let ask = move |found| {
+            let (answer, made) = oneshot::channel();
+            // Where nobody listens any more, the answer is dropped, and nothing is changed.
+            drop(ask.try_send((found, answer)));
+            async move { Ok(made.await.ok().flatten()) }
+        };
+        let update = self.start_update(key, ask, options);
+        let state = Arc::new(Mutex::new(State { update, questions, answer: None }));
+        Update { client: self.clone(), state }
+    }
+
+    fn start_update<F>(
+        &self,
+        key: Bytes,
+        mut change: impl FnMut(Option<Entry>) -> F + Send + 'static,
+        options: CallOptions,
+    ) -> Op<Option<Revision>>
+    where
+        F: Future<Output = Result<Option<Bytes>>> + Send + 'static,
+    {
+        let (condition, timeout) = (options.condition(), self.timeout(&options));
+        self.start(move |client| async move {
+            if condition?.is_some() {
+                return Err(Error::new(
+                    Kind::InvalidArgument,
+                    "update does not accept a condition (if_revision, if_absent)",
+                ));
+            }
+            let change = |found: Option<(Bytes, Revision)>| {
+                let consistency = Consistency::Linearizable;
+                change(found.map(|(value, revision)| Entry { value, revision, consistency }))
+            };
+            client.update(key, change, timeout).await
+        })
+    }
+}
+
+impl Update {
+    /// Submits the new value, or `None` for no change. Returns the current entry again after a conflict,
+    /// otherwise the final result. The first call has no value to submit.
+    ///
+    /// # Errors
+    /// As [`Client::update`]; the update is over then.
+    pub fn next(&self, made: Option<Bytes>) -> Op<Step> {
+        let state = Arc::clone(&self.state);
+        // A closed client may have nothing left to go on with.
+        if let Some(error) = state.try_lock().ok().and_then(|state| state.update.error()) {
+            return Op::ready(Err(error));
+        }
+        self.client.go_on(async move {
+            let mut state = state.lock().await;
+            if let Some(answer) = state.answer.take() {
+                // An answer that comes too late is not wanted: the update is over, and says why.
+                drop(answer.send(made));
+            }
+            let Some((found, answer)) = state.questions.recv().await else {
+                return (&mut state.update).await.map(Step::Over);
+            };
+            state.answer = Some(answer);
+            Ok(Step::Found(found))
+        })
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        self.update.cancel();
+    }
+}
+
+/// A function that is called, and dropped, on the thread for callbacks that may take their time.
+struct Apart<F: Send + 'static>(Option<Arc<parking_lot::Mutex<F>>>);
+
+impl<F> Apart<F>
+where
+    F: FnMut(Option<Entry>) -> Result<Option<Bytes>> + Send + 'static,
+{
+    fn new(function: F) -> Apart<F> {
+        Apart(Some(Arc::new(parking_lot::Mutex::new(function))))
+    }
+
+    fn call(
+        &self,
+        found: Option<Entry>,
+    ) -> impl Future<Output = Result<Option<Bytes>>> + Send + 'static + use<F> {
+        let (answer, made) = oneshot::channel();
+        let function = self.0.clone();
+        callbacks::run_apart(Box::new(move || {
+            // Whoever has given up the update is not to be asked any more.
+            if let Some(function) = function.filter(|_| !answer.is_closed()) {
+                drop(answer.send((function.lock())(found)));
+            }
+        }));
+        async move {
+            made.await
+                .unwrap_or_else(|_| Err(Error::internal("the update callback did not return")))
+        }
+    }
+}
+
+impl<F: Send + 'static> Drop for Apart<F> {
+    fn drop(&mut self) {
+        let function = self.0.take();
+        callbacks::run_apart(Box::new(move || drop(function)));
+    }
+}
+
+#[cfg(test)]
+#[path = "update_test.rs"]
+mod tests;

@@ -1,0 +1,10 @@
+//! The interface to the host process.
+//!
+//! - `fork` detects forks.
+//! - `system` provides its clocks and randomness.
+//! - `logs` passes log records to a host in another language.
+
+#[allow(unsafe_code)]
+pub(super) mod fork;
+pub(super) mod logs;
+pub(super) mod system;

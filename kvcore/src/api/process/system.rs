@@ -1,0 +1,69 @@
+//! The system clocks and random number source that are injected into the core outside simulation.
+
+use std::cell::RefCell;
+use std::mem::ManuallyDrop;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rand::rngs::{StdRng, SysRng};
+use rand::{Rng, SeedableRng};
+
+use super::fork;
+use crate::types::{Clock, Entropy, Seam, os};
+
+/// The machine's clocks and the operating system's randomness.
+#[derive(Debug)]
+struct System;
+
+/// The seam of a program that runs for real.
+pub(in crate::api) fn seam() -> Seam {
+    Seam { clock: Arc::new(System), entropy: Arc::new(System) }
+}
+
+impl Clock for System {
+    fn monotonic(&self) -> Duration {
+        // Boot time, because it goes on while the machine sleeps: a lease must not.
+        os::boot_time()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn boot(&self) -> Option<u64> {
+        os::boot_id()
+    }
+}
+
+thread_local! {
+    /// Unlike `rand`'s own generator, it is seeded again after a fork and has no destructor, so exit handlers can use it.
+    static RANDOM: RefCell<ManuallyDrop<Option<(u64, StdRng)>>> = const { RefCell::new(ManuallyDrop::new(None)) };
+}
+
+impl Entropy for System {
+    fn next_u64(&self) -> u64 {
+        RANDOM.with_borrow_mut(|random| {
+            let generation = fork::generation();
+            if random.as_ref().is_none_or(|(seeded_in, _)| *seeded_in != generation) {
+                **random =
+                    StdRng::try_from_rng(&mut SysRng).ok().map(|seeded| (generation, seeded));
+            }
+            random.as_mut().map_or_else(rand::random, |(_, random)| random.next_u64())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_goes_on_and_numbers_differ() {
+        let seam = seam();
+        let before = seam.clock.monotonic();
+        assert!(seam.clock.monotonic() >= before);
+        assert!(seam.clock.wall_ms() > 1_700_000_000_000);
+        assert_ne!(seam.next_u128(), seam.next_u128());
+    }
+}

@@ -1,0 +1,73 @@
+//! The callers that wait for a batched call, and the task that they own together.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::oneshot;
+use tokio::task::AbortHandle;
+
+use crate::types::{Outcome, Result};
+
+/// How often a [`Waiter`] whose call is sent alone is checked for cancellation.
+const CANCEL_CHECK: Duration = Duration::from_millis(10);
+
+/// The task that sends a batch. It is aborted when the last of its callers drops it.
+pub struct Sending(AbortHandle);
+
+impl Sending {
+    /// Takes a boxed future, because Tokio compiles task code for each type that is spawned.
+    pub(in crate::client) fn spawn(sent: BoxFuture<'static, ()>) -> Arc<Sending> {
+        Arc::new(Sending(tokio::spawn(sent).abort_handle()))
+    }
+}
+
+impl Drop for Sending {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// A caller that waits for a result without a task of its own.
+pub trait Waiter<T = Outcome>: Send + Sync {
+    /// Whether it has cancelled the call.
+    fn has_given_up(&self) -> bool;
+
+    /// Delivers the result.
+    fn tell(self: Box<Self>, outcome: Result<T>);
+}
+
+/// Where a result goes.
+pub(in crate::client) enum Answer<T> {
+    Task(oneshot::Sender<Result<T>>),
+    Waiter(Box<dyn Waiter<T>>),
+}
+
+impl<T> Answer<T> {
+    pub(in crate::client) fn is_closed(&self) -> bool {
+        match self {
+            Answer::Task(task) => task.is_closed(),
+            Answer::Waiter(waiter) => waiter.has_given_up(),
+        }
+    }
+
+    /// Returns when the caller has cancelled the call.
+    pub(in crate::client) async fn closed(&mut self) {
+        match self {
+            Answer::Task(task) => task.closed().await,
+            Answer::Waiter(waiter) => {
+                while !waiter.has_given_up() {
+                    tokio::time::sleep(CANCEL_CHECK).await;
+                }
+            }
+        }
+    }
+
+    pub(in crate::client) fn send(self, outcome: Result<T>) {
+        match self {
+            // The caller may have gone.
+            Answer::Task(task) => drop(task.send(outcome)),
+            Answer::Waiter(waiter) => waiter.tell(outcome),
+        }
+    }
+}

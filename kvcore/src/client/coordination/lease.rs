@@ -1,0 +1,79 @@
+//! Grants, renews and revokes leases.
+
+use std::time::Duration;
+
+use super::renewal::{Holder, Renewed};
+use crate::client::operations::{Client, unexpected};
+use crate::client::transaction::commit::nothing_applied;
+use crate::rpc::convert;
+use crate::rpc::message::executed;
+use crate::rpc::message::lease_call::Action;
+use crate::types::coordination::{Coordination, LeaseStep};
+use crate::types::expiry::{LeaseId, check_renewed_ttl};
+use crate::types::{Freshness, Kind, Result};
+
+impl Client {
+    /// Creates a lease that is renewed in the background.
+    ///
+    /// # Errors
+    /// As [`grant_lease`](Client::grant_lease).
+    pub async fn lease(&self, ttl: Duration, timeout: Duration) -> Result<(LeaseId, Holder)> {
+        let mut sent = self.seam.clock.monotonic();
+        let lease = self.grant_lease(ttl, timeout).await?;
+        let now = self.seam.clock.monotonic();
+        if now.saturating_sub(sent) > ttl / 2 {
+            self.renew_lease(lease, timeout).await?;
+            sent = now;
+        }
+        Ok((lease, Holder::start(self, Renewed::Lease(lease), ttl, sent)))
+    }
+
+    /// Creates a lease that the caller renews.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a TTL out of range; `TooLarge` if there are too many leases; as [`put`](Client::put).
+    pub async fn grant_lease(&self, ttl: Duration, timeout: Duration) -> Result<LeaseId> {
+        check_renewed_ttl(ttl)?;
+        // It fits a signed integer, which some languages prefer.
+        let lease = LeaseId((self.seam.entropy.next_u64() >> 1).max(1));
+        let home = lease.home(&self.layout(timeout).await.map_err(nothing_applied)?);
+        self.coordinate(home, Coordination::Lease(lease, LeaseStep::Grant(ttl)), timeout).await?;
+        Ok(lease)
+    }
+
+    /// Restarts the TTL of a lease, and returns it.
+    ///
+    /// # Errors
+    /// `NotFound` if the lease has ended; as [`put`](Client::put).
+    pub async fn renew_lease(&self, lease: LeaseId, timeout: Duration) -> Result<Duration> {
+        match self.call_lease(lease, Action::Renew(true), timeout).await? {
+            Some(executed::Result::LeaseMs(ttl_ms)) => Ok(Duration::from_millis(ttl_ms)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Ends a lease, and returns when its keys are gone.
+    ///
+    /// # Errors
+    /// `Timeout` if the lease may have ended with keys remaining; as [`put`](Client::put).
+    pub async fn revoke_lease(&self, lease: LeaseId, timeout: Duration) -> Result<()> {
+        match self.call_lease(lease, Action::Revoke(true), timeout).await {
+            Err(error) if error.is_blocked() => Err(error.into_kind(Kind::Timeout)),
+            result => result.map(drop),
+        }
+    }
+
+    async fn call_lease(
+        &self,
+        lease: LeaseId,
+        action: Action,
+        timeout: Duration,
+    ) -> Result<Option<executed::Result>> {
+        let home = lease.home(&self.layout(timeout).await?);
+        Ok(self
+            .steps(vec![(home, convert::lease_call(lease, action))], Freshness::default(), timeout)
+            .await?
+            .pop()
+            .flatten())
+    }
+}

@@ -1,0 +1,10 @@
+//! TTLs, leases and locks.
+//!
+//! - `expiry` writes with TTLs, leases and fences.
+//! - `lease` grants leases, and `lock` acquires locks.
+//! - `renewal` keeps both alive.
+
+mod expiry;
+mod lease;
+mod lock;
+pub(super) mod renewal;

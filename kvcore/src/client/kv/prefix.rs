@@ -1,0 +1,119 @@
+//! Counts and deletes the keys with a prefix, page by page. Neither is atomic.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::multi_key::Grouping;
+use super::scan::{Query, Scan, behind, fetch, just_behind};
+use crate::client::operations::Client;
+use crate::rpc::message;
+use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, limits};
+
+/// Partitions that are counted at once.
+const AT_ONCE: usize = 16;
+
+impl Client {
+    /// The number of keys with a prefix. The timeout applies to each page.
+    ///
+    /// # Errors
+    /// `TooLarge` for a prefix above the key limit; as [`Scan::next`].
+    pub async fn count(
+        &self,
+        prefix: Bytes,
+        freshness: Freshness,
+        timeout: Duration,
+    ) -> Result<u64> {
+        self.limits.check_prefix(&prefix)?;
+        let query =
+            &Query { end: behind(&prefix), start: prefix, freshness, timeout, ..Query::default() };
+        stream::iter(Vec::from_iter(self.layout(timeout).await?.leaves().map(|leaf| leaf.0)))
+            .map(|partition| self.count_in(partition, query))
+            .buffer_unordered(AT_ONCE)
+            .try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))
+            .await
+    }
+
+    async fn count_in(&self, partition: u16, query: &Query) -> Result<u64> {
+        let (mut start, mut count) = (query.start.clone(), 0);
+        loop {
+            let scan = message::Scan {
+                partition: partition.into(),
+                start,
+                end: query.end.clone(),
+                keys_only: true,
+                count_only: true,
+                pairs: limits::PAGE_PAIRS as u32,
+                bytes: limits::PAGE_BYTES as u32,
+                consistency: query.freshness.consistency.number(),
+                nearest: query.freshness.nearest,
+                ..message::Scan::default()
+            };
+            let page = fetch(self.clone(), query, scan).await?;
+            count += page.pairs.len() as u64 + u64::from(page.skipped);
+            match page.pairs.last().filter(|_| page.more) {
+                Some(last) => start = just_behind(&last.key),
+                None => return Ok(count),
+            }
+        }
+    }
+
+    /// Deletes the keys with a prefix and returns their number. The timeout applies to each page.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for an empty prefix without `allow_all`; as [`Scan::next`] and [`Client::batch`]. Once a key has
+    /// been deleted, every error is of a kind that says it may have been applied.
+    pub async fn delete_prefix(
+        &self,
+        prefix: Bytes,
+        allow_all: bool,
+        timeout: Duration,
+    ) -> Result<u64> {
+        self.limits.check_prefix(&prefix)?;
+        if prefix.is_empty() && !allow_all {
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "an empty prefix would delete every key; set allow_all if that is intended",
+            ));
+        }
+        let end = behind(&prefix);
+        let query = Query { start: prefix, end, keys_only: true, timeout, ..Query::default() };
+        let (mut scan, mut deleted) = (Scan::new(self.clone(), query), 0);
+        loop {
+            let error = match self.delete_page(&mut scan, &mut deleted, timeout).await {
+                Ok(true) => continue,
+                Ok(false) => return Ok(deleted),
+                Err(error) => error,
+            };
+            return Err(match deleted {
+                0 => error,
+                _ => Error::new(Kind::Timeout, "the prefix is only partly deleted; call again")
+                    .with("deleted", deleted)
+                    .because(error),
+            });
+        }
+    }
+
+    /// Deletes the next page. False at the end.
+    async fn delete_page(
+        &self,
+        scan: &mut Scan,
+        deleted: &mut u64,
+        timeout: Duration,
+    ) -> Result<bool> {
+        let pairs = scan.next().await?;
+        if pairs.is_empty() {
+            return Ok(false);
+        }
+        let deletes = pairs.into_iter().map(|pair| Change::Delete { key: pair.key }).collect();
+        let mut errors = Vec::new();
+        for outcome in self.batch_by(Grouping::Leaf, None, deletes, timeout).await? {
+            match outcome {
+                Ok(outcome) => *deleted += u64::from(outcome == Outcome::Deleted { existed: true }),
+                Err(error) => errors.push(error),
+            }
+        }
+        errors.into_iter().max_by_key(|error| error.kind().maybe_applied()).map_or(Ok(true), Err)
+    }
+}

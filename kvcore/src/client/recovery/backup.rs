@@ -1,0 +1,242 @@
+//! Takes a backup: asks a node for a cut, then copies the view of each partition, block by block.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::backup::{
+    BackupInfo, BackupOptions, Block, Destination, Header, OnProgress, Totals, Writer,
+};
+use crate::client::operations::Client;
+use crate::client::retry;
+use crate::client::routing::way::Way;
+use crate::rpc::message::{self, BackupReply, backup::Step};
+use crate::types::rate_limit::{RateLimiter, transfer_time};
+use crate::types::{Error, Kind, NodeId, Result};
+
+/// How long a cut may pause writes. After this many attempts for which that was too short, each further one doubles it.
+const FIRST_PAUSE_MS: u32 = 150;
+const SHORT_PAUSES: usize = 3;
+const DOUBLINGS: usize = 4;
+/// How often a backup to a file starts over because a node has lost its views.
+const RESTARTS: usize = 3;
+/// How often the views are renewed, and the timeout of that.
+const RENEWAL: Duration = Duration::from_secs(5);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the thread that writes is told.
+enum Output {
+    Begin(Box<Header>),
+    /// With the number of complete partitions.
+    Block(Block, u64),
+    Finish,
+}
+
+impl Client {
+    /// Writes a backup of the whole cluster. The timeout applies to each request.
+    ///
+    /// # Errors
+    /// As [`Writer::open`]; `Unavailable` if a partition is, or a view is lost; `PermissionDenied`, `StorageFull`.
+    pub async fn backup(
+        &self,
+        destination: Destination,
+        options: BackupOptions,
+        timeout: Duration,
+    ) -> Result<BackupInfo> {
+        let restarts = if matches!(destination, Destination::File(_)) { RESTARTS } else { 0 };
+        let ((output, queue), (opened, is_open)) = (mpsc::channel(1), oneshot::channel());
+        let writing = tokio::task::spawn_blocking(move || {
+            write(destination, opened, queue, options.progress)
+        });
+        let copied = match is_open.await {
+            Ok(()) => self.copy_with_restarts(&output, restarts, options.rate, timeout).await,
+            Err(_) => Ok(()),
+        };
+        // The thread then removes an incomplete file.
+        drop(output);
+        match writing.await.map_err(|error| {
+            Error::internal("writing the backup was interrupted").because(error)
+        })?? {
+            Some(info) => Ok(info),
+            None => Err(copied.err().unwrap_or_else(|| Error::internal("the backup has no end"))),
+        }
+    }
+
+    async fn copy_with_restarts(
+        &self,
+        output: &mpsc::Sender<Output>,
+        mut restarts: usize,
+        rate: u64,
+        timeout: Duration,
+    ) -> Result<()> {
+        loop {
+            let cut = self.cut(timeout.min(retry::LONGEST)).await?;
+            let copied = tokio::select! {
+                copied = self.copy(&cut, output, rate, timeout).boxed() => copied,
+                never = self.renew(&cut).boxed() => match never {},
+            };
+            self.keep(&cut, false).await;
+            match copied {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        Kind::NotFound | Kind::Unavailable | Kind::Timeout
+                    ) =>
+                {
+                    let Some(left) = restarts.checked_sub(1) else {
+                        let message = "a node that held a part of the backup has stopped or is unreachable; run the backup again";
+                        return Err(Error::new(Kind::Unavailable, message).because(error));
+                    };
+                    tracing::warn!(%error, "a node has lost its part of the backup; starting over");
+                    restarts = left;
+                }
+                copied => return copied,
+            }
+        }
+    }
+
+    async fn cut(&self, timeout: Duration) -> Result<BackupReply> {
+        let (deadline, mut conflicts) = (Instant::now() + timeout, 0);
+        loop {
+            let pause_ms =
+                FIRST_PAUSE_MS << usize::saturating_sub(conflicts, SHORT_PAUSES - 1).min(DOUBLINGS);
+            let begin = message::Backup { step: Some(Step::Begin(pause_ms)), ..Default::default() };
+            let peer = match &self.way {
+                Way::Here(peer) => peer.clone(),
+                Way::Routed(router) => router.anybody(),
+            };
+            // One attempt, with all the time that is left: an early retry would pause writes again at once.
+            let error = match peer
+                .call(begin.into(), deadline.saturating_duration_since(Instant::now()))
+                .await
+            {
+                Ok(reply) => return reply.try_into(),
+                Err(error) => self.way.failed(None, error),
+            };
+            match error.kind() {
+                Kind::Conflict => conflicts += 1,
+                Kind::Unavailable | Kind::Timeout | Kind::Overloaded => {}
+                Kind::Unsupported => {
+                    return Err(Error::new(
+                        Kind::Unsupported,
+                        "a node is too old for backups; upgrade all nodes",
+                    )
+                    .because(error));
+                }
+                _ => return Err(error),
+            }
+            // Writes get at least as much time as they were paused for.
+            let jitter = self.seam.entropy.next_u64() % u64::from(pause_ms);
+            let wait = Duration::from_millis(u64::from(pause_ms) + jitter);
+            if Instant::now() + 2 * wait >= deadline {
+                let message = "timed out getting a view of all partitions; check with `distkv status` that all have a quorum, or raise the timeout";
+                return Err(Error::new(Kind::Unavailable, message).because(error));
+            }
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    async fn copy(
+        &self,
+        cut: &BackupReply,
+        output: &mpsc::Sender<Output>,
+        rate: u64,
+        timeout: Duration,
+    ) -> Result<()> {
+        let send = async |what| {
+            output.send(what).await.map_err(|_| Error::internal("the backup cannot be written"))
+        };
+        let header: Header = serde_json::from_slice(&cut.header).map_err(|error| {
+            Error::internal("the backup's header does not parse").because(error)
+        })?;
+        let (roots, views) = (u64::from(header.settings.partitions), cut.holders.len() as u64);
+        send(Output::Begin(Box::new(header))).await?;
+        let mut limiter = RateLimiter::new(Duration::ZERO);
+        for (nth, node) in (0..).zip(&cut.holders) {
+            let partition = cut.partitions.get(nth as usize).copied().unwrap_or(nth);
+            let mut next = Some(Bytes::new());
+            while let Some(start) = next {
+                let begun = Instant::now();
+                let not_before = limiter.ready_at(begun);
+                if not_before > begun {
+                    tokio::time::sleep_until(not_before).await;
+                }
+                let read = Step::Read(message::ReadBlock { partition, start });
+                let reply = self.at_holder(cut, *node, read, timeout).await?;
+                if rate > 0 {
+                    limiter.charge(begun, transfer_time(reply.bytes, rate));
+                }
+                next = reply.next;
+                let totals =
+                    Totals { keys: reply.keys, bytes: reply.bytes, omitted: reply.omitted };
+                let complete = (u64::from(nth) + u64::from(next.is_none())) * roots / views;
+                send(Output::Block(Block { compressed: reply.block, totals }, complete)).await?;
+            }
+        }
+        send(Output::Finish).await
+    }
+
+    async fn renew(&self, cut: &BackupReply) -> Infallible {
+        loop {
+            tokio::time::sleep(RENEWAL).await;
+            self.keep(cut, true).await;
+        }
+    }
+
+    /// Renews or releases the views. A failure shows in the next read, and unreleased views expire.
+    async fn keep(&self, cut: &BackupReply, keep: bool) {
+        let (mut nodes, sent) = (BTreeSet::new(), FuturesUnordered::new());
+        for node in cut.holders.iter().filter(|node| nodes.insert(**node)) {
+            sent.push(self.at_holder(cut, *node, Step::Keep(keep), RENEWAL_TIMEOUT));
+        }
+        sent.count().await;
+    }
+
+    fn at_holder(
+        &self,
+        cut: &BackupReply,
+        node: u64,
+        step: Step,
+        timeout: Duration,
+    ) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
+        let request = message::Backup { cut: cut.cut, node, step: Some(step) };
+        let sent = retry::until(timeout, self.seam.entropy.next_u64(), move |left| {
+            let peer = match &self.way {
+                Way::Here(peer) => peer.clone(),
+                Way::Routed(router) => router.towards(NodeId(node)),
+            };
+            peer.call(request.clone().into(), left)
+        });
+        sent.map(|reply| reply?.try_into()).boxed()
+    }
+}
+
+/// Writes what it is told. `None` if the queue is closed before the end. Blocks.
+fn write(
+    destination: Destination,
+    opened: oneshot::Sender<()>,
+    mut queue: mpsc::Receiver<Output>,
+    progress: Option<OnProgress>,
+) -> Result<Option<BackupInfo>> {
+    let mut writer = Writer::open(destination)?;
+    if opened.send(()).is_err() {
+        return Ok(None);
+    }
+    while let Some(output) = queue.blocking_recv() {
+        match output {
+            Output::Begin(header) => writer.begin(*header)?,
+            Output::Block(block, complete) => {
+                writer.block(&block)?;
+                progress.iter().for_each(|report| report(writer.progress(complete)));
+            }
+            Output::Finish => return writer.finish().map(Some),
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,8 @@
+//! Backup and restore of a running cluster. ADR 0023 describes the protocol, and `crate::backup` implements the file
+//! format.
+//!
+//! - `backup` copies a cut of the cluster into a backup.
+//! - `restore` copies a backup into a new cluster.
+
+mod backup;
+mod restore;

@@ -1,0 +1,214 @@
+//! Restores a backup file into a running cluster that has never been written to.
+//!
+//! The whole file and every partition are checked before anything changes. Each step can be repeated, so an interrupted
+//! restore is completed by running it again.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Seek;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::sync::mpsc;
+
+use crate::backup::{
+    BackupInfo, Header, OnProgress, Progress, Reader, Record, RestoreOptions, open_file,
+};
+use crate::client::operations::{Client, unexpected};
+use crate::rpc::message::{self, execute, executed, restore::Step};
+use crate::types::{Error, Freshness, Kind, PartitionId, Result, Token};
+
+/// The size of a request, unless one value is larger.
+const REQUEST_BYTES: usize = 256 * 1024;
+/// Requests in flight.
+const AT_ONCE: usize = 8;
+
+/// Encoded records for one partition.
+type Chunk = (u16, Vec<u8>);
+
+/// A backup file that has been read completely.
+struct Verified {
+    file: File,
+    header: Header,
+    info: BackupInfo,
+    id: u64,
+}
+
+impl Client {
+    /// Restores a backup. The timeout applies to each request.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the cluster has been written to or has too few partitions; as [`Reader::read_all`].
+    pub async fn restore(
+        &self,
+        path: PathBuf,
+        options: RestoreOptions,
+        timeout: Duration,
+    ) -> Result<BackupInfo> {
+        if options.partitions.is_some() || options.replication_factor.is_some() {
+            let message = "a running cluster keeps its partitions and replication_factor; set them when creating it";
+            return Err(Error::new(Kind::InvalidArgument, message));
+        }
+        // The nodes pass the steps on to the leaves.
+        let partitions = self.layout(timeout).await?.roots();
+        // The threads stop when this future is dropped, and the queue with it.
+        let (chunks, mut queue) = mpsc::channel(AT_ONCE);
+        let (sender, progress) = (chunks.clone(), options.progress.clone());
+        let verified =
+            joined(tokio::task::spawn_blocking(move || verify(&path, &sender, progress)).await)?;
+        let (id, info, access) =
+            (verified.id, verified.info.clone(), verified.header.access.clone());
+        verified.header.check_partitions(partitions)?;
+        let revision =
+            verified.header.restored_revision(options.revision_floor, self.seam.clock.wall_ms())?;
+
+        let open = self.at_all(partitions, id, Step::Check(true), timeout).await?;
+        if open == 0 {
+            let message = "this backup has already been restored into the cluster; to restore it again, create a new cluster";
+            return Err(Error::new(Kind::InvalidArgument, message));
+        }
+        let restore = async {
+            // Once any partition is finished, all have their keys.
+            if open == partitions {
+                self.at_all(partitions, id, Step::Begin(revision), timeout).await?;
+                let reading = tokio::task::spawn_blocking(move || {
+                    split(verified, partitions, &chunks, options.progress)
+                });
+                let mut sent = FuturesUnordered::new();
+                while let Some((partition, records)) = queue.recv().await {
+                    sent.push(self.step(partition, id, Step::Records(records.into()), timeout));
+                    // Starts the request, and waits only when the window is full.
+                    while let Some(Some(done)) = if sent.len() < AT_ONCE {
+                        sent.next().now_or_never()
+                    } else {
+                        Some(sent.next().await)
+                    } {
+                        done?;
+                    }
+                }
+                while sent.next().await.transpose()?.is_some() {}
+                joined(reading.await)?;
+                for change in &access {
+                    let json = serde_json::to_vec(change).map_err(std::io::Error::from)?.into();
+                    self.ask(message::ChangeAccess { json }.into(), timeout).await?;
+                }
+            }
+            self.at_all(partitions, id, Step::Finish(true), timeout).await
+        };
+        restore.await.map(|_| info).map_err(|error| {
+            if error.kind() == Kind::InvalidArgument {
+                return Error::new(error.kind(), "the restore cannot be completed; create a new cluster, and keep clients away until it is restored").because(error);
+            }
+            let message = "the restore is incomplete, and the cluster may refuse reads and writes until it is run again";
+            Error::new(error.kind(), message).because(error)
+        })
+    }
+
+    /// Runs a step at every partition. Returns how many still take the backup's keys.
+    async fn at_all(&self, partitions: u16, id: u64, step: Step, timeout: Duration) -> Result<u16> {
+        let (mut waiting, mut sent, mut open) = (0..partitions, FuturesUnordered::new(), 0);
+        loop {
+            let room = AT_ONCE - sent.len();
+            sent.extend(
+                waiting
+                    .by_ref()
+                    .take(room)
+                    .map(|partition| self.step(partition, id, step.clone(), timeout)),
+            );
+            let Some(answer) = sent.next().await else { return Ok(open) };
+            open += u16::from(answer?);
+        }
+    }
+
+    fn step(
+        &self,
+        partition: u16,
+        backup: u64,
+        step: Step,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<bool>> {
+        let restore = message::Restore { partition: partition.into(), backup, step: Some(step) };
+        let execute = message::Execute {
+            operation: Some(execute::Operation::Restore(restore)),
+            ..Default::default()
+        };
+        let executed =
+            self.execute(Some(PartitionId(partition)), execute, Freshness::default(), timeout);
+        executed
+            .map(|executed| match executed?.result {
+                Some(executed::Result::Found(open)) => Ok(open),
+                _ => Err(unexpected()),
+            })
+            .boxed()
+    }
+}
+
+fn joined<T>(result: std::result::Result<Result<T>, tokio::task::JoinError>) -> Result<T> {
+    result.map_err(|error| Error::internal("reading the backup was interrupted").because(error))?
+}
+
+fn cancelled() -> Error {
+    Error::new(Kind::Cancelled, "the restore was cancelled")
+}
+
+/// The first pass over the file. Blocks.
+fn verify(
+    path: &Path,
+    chunks: &mpsc::Sender<Chunk>,
+    progress: Option<OnProgress>,
+) -> Result<Verified> {
+    if path.metadata().is_ok_and(|found| !found.is_file()) {
+        let message =
+            "a restore into a running cluster reads the backup twice, so it needs a regular file";
+        return Err(Error::new(Kind::InvalidArgument, message).with("file", path.display()));
+    }
+    let (file, size) = open_file(path)?;
+    let reader = Reader::new(Box::new(file.try_clone()?), size)?;
+    let header = reader.header().clone();
+    let (info, id) = reader.read_all(&mut |_, read| {
+        progress.iter().for_each(|report| {
+            report(Progress { done: read.done, total: 2 * size, ..Progress::default() })
+        });
+        if chunks.is_closed() { Err(cancelled()) } else { Ok(()) }
+    })?;
+    Ok(Verified { file, header, info, id })
+}
+
+/// The second pass: sends the records in chunks by partition. Blocks.
+fn split(
+    verified: Verified,
+    partitions: u16,
+    chunks: &mpsc::Sender<Chunk>,
+    progress: Option<OnProgress>,
+) -> Result<()> {
+    let Verified { mut file, info, id, .. } = verified;
+    file.rewind()?;
+    let (size, send) =
+        (info.file_bytes, |chunk| chunks.blocking_send(chunk).map_err(|_| cancelled()));
+    let mut visit = |records: &[Record<'_>], read: Progress| {
+        let mut pending = BTreeMap::<u16, Vec<u8>>::new();
+        for record in records {
+            let partition = Token::of(record.key).partition(partitions).0;
+            let chunk = pending.entry(partition).or_default();
+            record.encode(chunk)?;
+            if chunk.len() >= REQUEST_BYTES {
+                send((partition, std::mem::take(chunk)))?;
+            }
+        }
+        pending.into_iter().filter(|(_, chunk)| !chunk.is_empty()).try_for_each(send)?;
+        progress.iter().for_each(|report| {
+            report(Progress { done: size + read.done, total: 2 * size, ..read })
+        });
+        Ok(())
+    };
+    match Reader::new(Box::new(file), size)?.read_all(&mut visit)?.1 == id {
+        true => Ok(()),
+        false => Err(Error::new(
+            Kind::Corruption,
+            "the backup was changed during the restore; restore into a new cluster",
+        )),
+    }
+}

@@ -1,0 +1,43 @@
+//! The splits that a client knows of. It learns them from routes and from answers, and never forgets one.
+//!
+//! A node serves any partition that has ever existed, so a missing split costs a hop but never gives a wrong result.
+
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+
+use crate::rpc::convert;
+use crate::types::{Layout, PartitionId};
+
+/// Clones share it.
+#[derive(Clone, Default)]
+pub(in crate::client) struct KnownLayout(Arc<RwLock<Layout>>);
+
+impl KnownLayout {
+    /// `None` until the number of roots is known.
+    pub(in crate::client) fn get(&self) -> Option<Layout> {
+        Some(self.0.read().clone()).filter(|layout| layout.roots() > 0)
+    }
+
+    pub(in crate::client) fn leaf_of(&self, key: &[u8]) -> Option<PartitionId> {
+        let layout = self.0.read();
+        (layout.roots() > 0).then(|| layout.leaf_of(key))
+    }
+
+    pub(in crate::client) fn set_roots(&self, roots: u16) {
+        let mut layout = self.0.write();
+        if layout.roots() == 0 {
+            *layout = Layout::new(roots);
+        }
+    }
+
+    /// Notes partitions that a node has named.
+    pub(in crate::client) fn learn(&self, partitions: impl Iterator<Item = u32>) {
+        for partition in partitions.map(convert::partition_id) {
+            let unknown = |layout: &Layout| layout.roots() > 0 && !layout.knows(partition);
+            if unknown(&self.0.read()) {
+                self.0.write().add(partition);
+            }
+        }
+    }
+}
