@@ -40,7 +40,7 @@ CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-ve
 
 .PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
 	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
-	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference header install clean
+	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -426,7 +426,7 @@ placement: setup ## compute placement and metadata costs for 10 to 1,000 nodes
 
 # With --examples, `cargo doc` enables the same features as `cargo check --all-targets`, so it compiles nothing.
 CLIPPY := $(ENV) RUSTC_WORKSPACE_WRAPPER="$$PWD/scripts/clippy.sh"
-check: setup .venv/.tools ## check formatting, lints, rustdoc, lock file, header and licences; modifies no source
+check: setup .venv/.tools ## check formatting, lints, rustdoc, lock file, generated files and licences; modifies no source
 	cargo metadata --locked --format-version 1 >/dev/null
 	scripts/version.sh --check
 	cargo fmt --all --check
@@ -434,22 +434,23 @@ check: setup .venv/.tools ## check formatting, lints, rustdoc, lock file, header
 	$(CLIPPY) RUSTDOCFLAGS="-D warnings" cargo doc --workspace --exclude distkv-c --exclude distkv-abi \
 		--lib --bins --examples --no-deps --locked --keep-going
 	scripts/lint.sh
-	$(ENV) cargo run --quiet --locked -p xtask -- header --check
+	$(ENV) cargo run --quiet --locked -p xtask -- --check
 	@deny=$$(command -v .venv/bin/cargo-deny cargo-deny | head -n 1) || true; \
 	if [ -n "$$deny" ]; then $$deny --locked check --hide-inclusion-graph licenses bans sources; \
 	else echo 'check: licences not checked: there is no prebuilt cargo-deny for this machine, and building one takes long (`cargo install cargo-deny` to have it)'; fi
 
 ## --- maintenance --------------------------------------------------------------------------------
 
-fix: setup header ## format the code, regenerate the C header and copy the version from Cargo.toml
+fix: setup generate ## format the code, regenerate the bindings and copy the version from Cargo.toml
 	scripts/version.sh
 	cargo fmt --all
 
 reference: setup ## regenerate docs/cli.md from the --help text
 	$(ENV) WRITE_REFERENCE=1 $(TESTS) -p distkv-standalone --lib the_reference
 
-header: setup ## regenerate include/distkv.h and docs/c-reference.md from bindings/c
-	$(ENV) cargo run --quiet --locked -p xtask -- header
+header: generate
+generate: setup .venv/.tools ## regenerate the bindings from bindings/api.rs, and the C header and its reference
+	$(ENV) cargo run --quiet --locked -p xtask
 
 clean: ## remove build outputs, except RocksDB in the user's cache
 	rm -rf dist .venv "$${DISTKV_CACHE:-$${XDG_CACHE_HOME:-$$HOME/.cache}/distkv}/products"

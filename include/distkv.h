@@ -1,6 +1,6 @@
 /* distkv: a distributed, strongly consistent key-value store inside your process.
  *
- * Generated from bindings/c by `make header`; do not edit. */
+ * Generated from bindings/c by `make generate`; do not edit. */
 
 #ifndef DISTKV_H
 #define DISTKV_H
@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 8
+#define DISTKV_API_VERSION 9
 
 /**
  * No error.
@@ -1676,82 +1676,6 @@ distkv_future *distkv_client_commit_async(const distkv_client *client,
                                           const distkv_options *options);
 
 /**
- * Atomically adds to the decimal integer stored in a key. An absent key counts as 0. Since API version 4.
- *
- * @param key     1 byte to 16 KiB. Borrowed for the call.
- * @param by      The amount to add; may be negative.
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @param value   Receives the new value, 0 on failure. May be NULL.
- * @return As distkv_client_put; DISTKV_INVALID_ARGUMENT also if the stored value is not a decimal integer or
- * the sum overflows; DISTKV_UNSUPPORTED below feature level 3. Thread-safe.
- */
-distkv_error *distkv_client_increment(const distkv_client *client,
-                                      distkv_slice key,
-                                      int64_t by,
-                                      const distkv_options *options,
-                                      int64_t *value);
-
-/**
- * Asynchronous form of distkv_client_increment, with the same arguments. Since API version 4.
- *
- * @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
- */
-distkv_future *distkv_client_increment_async(const distkv_client *client,
-                                             distkv_slice key,
-                                             int64_t by,
-                                             const distkv_options *options);
-
-/**
- * Counts the keys with a prefix. Like a scan, it does not read from a single point in time. Since API version 4.
- *
- * @param prefix  At most 16 KiB, empty for all keys. Borrowed for the call.
- * @param options Call options (consistency, prefer; timeout, which applies to each page), NULL for the client's
- *                defaults. Read during the call only.
- * @param count   Receives the number of keys, 0 on failure.
- * @return As distkv_client_get. Thread-safe.
- */
-distkv_error *distkv_client_count(const distkv_client *client,
-                                  distkv_slice prefix,
-                                  const distkv_options *options,
-                                  uint64_t *count);
-
-/**
- * Asynchronous form of distkv_client_count, with the same arguments. Since API version 4.
- *
- * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
- */
-distkv_future *distkv_client_count_async(const distkv_client *client,
-                                         distkv_slice prefix,
-                                         const distkv_options *options);
-
-/**
- * Deletes the keys with a prefix. Not atomic: after a failure, some of them may be deleted. Since API version 4.
- *
- * @param prefix    At most 16 KiB. Borrowed for the call.
- * @param allow_all Whether the prefix may be empty, which deletes every key.
- * @param options   Call options (timeout, which applies to each page), NULL for the client's defaults. Read
- *                  during the call only.
- * @param count     Receives the number of deleted keys, 0 on failure. May be NULL.
- * @return As distkv_client_put; DISTKV_INVALID_ARGUMENT also for an empty prefix without `allow_all`.
- * Thread-safe.
- */
-distkv_error *distkv_client_delete_prefix(const distkv_client *client,
-                                          distkv_slice prefix,
-                                          bool allow_all,
-                                          const distkv_options *options,
-                                          uint64_t *count);
-
-/**
- * Asynchronous form of distkv_client_delete_prefix, with the same arguments. Since API version 4.
- *
- * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
- */
-distkv_future *distkv_client_delete_prefix_async(const distkv_client *client,
-                                                 distkv_slice prefix,
-                                                 bool allow_all,
-                                                 const distkv_options *options);
-
-/**
  * Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put
  * validates it, and rejects it together with a lease. Other calls that write values return
  * DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
@@ -2401,82 +2325,161 @@ distkv_future *distkv_client_observe_async(const distkv_client *client,
                                            const distkv_options *options);
 
 /**
- * Returns the status of the responding node and its cluster as a JSON object {"node", "cluster", "address",
- * "version", "epoch", "partitions", "replication_factor", "replicas", "leaders", "leaderless", "lagging",
- * "moves", "under_replicated", "durable", "damaged", "full", "leaving", "metadata_leader", "stuck", ..}; later
- * versions may add fields.
+ * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
+ * the new value. An absent key counts as 0.
  *
- * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
- *             distkv_bytes_free.
- * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_UNAVAILABLE, DISTKV_CLOSED, DISTKV_FORKED,
- * DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+ * DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows; DISTKV_UNSUPPORTED below
+ * feature level 3. Since API version 4.
+ *
+ * @param key 1 byte to 16 KiB. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param value Receives the result, 0 on failure. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_increment(const distkv_client *client,
+                                      distkv_slice key,
+                                      int64_t by,
+                                      const distkv_options *options,
+                                      int64_t *value);
+
+/**
+ * Asynchronous form of distkv_client_increment, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_increment_async(const distkv_client *client,
+                                             distkv_slice key,
+                                             int64_t by,
+                                             const distkv_options *options);
+
+/**
+ * Returns the number of keys with a prefix; with an empty one, of all keys. Like a scan, it does not read from a
+ * single point in time, and the timeout applies to each page. Since API version 4.
+ *
+ * @param prefix At most 16 KiB. Borrowed for the call.
+ * @param options Call options (timeout, consistency, prefer), NULL for the client's defaults. Read during the
+ * call only.
+ * @param count Receives the result, 0 on failure.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_count(const distkv_client *client,
+                                  distkv_slice prefix,
+                                  const distkv_options *options,
+                                  uint64_t *count);
+
+/**
+ * Asynchronous form of distkv_client_count, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_count_async(const distkv_client *client,
+                                         distkv_slice prefix,
+                                         const distkv_options *options);
+
+/**
+ * Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
+ * deleted. The timeout applies to each page.
+ *
+ * An empty prefix deletes every key, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API
+ * version 4.
+ *
+ * @param prefix At most 16 KiB. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param count Receives the result, 0 on failure. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_delete_prefix(const distkv_client *client,
+                                          distkv_slice prefix,
+                                          bool allow_all,
+                                          const distkv_options *options,
+                                          uint64_t *count);
+
+/**
+ * Asynchronous form of distkv_client_delete_prefix, with the same arguments. Since API version 4.
+ *
+ * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_delete_prefix_async(const distkv_client *client,
+                                                 distkv_slice prefix,
+                                                 bool allow_all,
+                                                 const distkv_options *options);
+
+/**
+ * Returns the status of the responding node and its cluster.
+ *
+ * @param json Receives the result as JSON, {"node", "cluster", "address", "version", "epoch", "partitions",
+ * "replication_factor", "replicas", "leaders", "leaderless", "lagging", "moves", "under_replicated", "durable",
+ * "damaged", "full", "leaving", "metadata_leader", "snapshot_bytes_received", "joint", "learners", "stuck"}
+ * (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_status_json(const distkv_client *client,
                                         distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_status_json.
+ * Asynchronous form of distkv_client_status_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
 distkv_future *distkv_client_status_json_async(const distkv_client *client);
 
 /**
- * Returns the cluster members, as seen by the responding node, as a JSON array of {"id", "address", "state",
- * "weight", "zone", "replicas", "leaders"}, where the state is "up", "down", "leaving" or "dead"; later
- * versions may add fields.
+ * Returns the members of the cluster, as the responding node sees them. A member's state is "up", "down",
+ * "leaving" or "dead".
  *
- * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
- *             distkv_bytes_free.
- * @return As distkv_client_status_json. Thread-safe.
+ * @param json Receives the result as JSON, [{"id", "address", "state", "weight", "zone", "replicas", "leaders"}]
+ * (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_members_json(const distkv_client *client,
                                          distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_members_json.
+ * Asynchronous form of distkv_client_members_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
 distkv_future *distkv_client_members_json_async(const distkv_client *client);
 
 /**
- * Returns replicas and leaders per node and the moves in progress, as seen by the responding node, as a JSON
- * object {"epoch", "partitions", "replication_factor", "nodes": [{"id", "address", "state", "weight", "zone",
- * "replicas", "leaders", "bytes", "target"}], "moves": [{"partition", "from", "to", "bytes", "sent"}],
- * "tuning"}; later versions may add fields.
+ * Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
  *
- * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
- *             distkv_bytes_free.
- * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_UNAVAILABLE, DISTKV_CLOSED, DISTKV_FORKED,
- * DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_UNSUPPORTED (the node runs an older version),
- * DISTKV_INTERNAL. Thread-safe.
+ * DISTKV_UNSUPPORTED if that node is too old to report them.
+ *
+ * @param json Receives the result as JSON, {"epoch", "partitions", "replication_factor", "nodes": [{"id",
+ * "address", "state", "weight", "zone", "replicas", "leaders", "bytes", "target"}], "moves": [{"partition",
+ * "from", "to", "bytes", "sent"}], "tuning": {"moves_per_node", "move_rate", "paused", "dead_node_timeout_ms",
+ * "max_dead_fraction"}} (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free
+ * it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_ring_json(const distkv_client *client,
                                       distkv_bytes **json);
 
 /**
- * Asynchronous form of distkv_client_ring_json.
+ * Asynchronous form of distkv_client_ring_json, with the same arguments.
  *
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
 distkv_future *distkv_client_ring_json_async(const distkv_client *client);
 
 /**
- * Computes the rebalance plan, assuming that the given nodes join and leave. Changes nothing. Returns a JSON
- * object {"epoch", "moves": [{"partition", "from", "to", "bytes"}], "bytes", "seconds", "nodes": [{"id", "now",
- * "then"}]}; later versions may add fields. The first added node is called "new-1".
+ * Returns the rebalance plan, assuming that the given nodes join and those with the given ids leave. Changes
+ * nothing. The first added node is called "new-1".
  *
- * @param with    Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
- *                Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
- * @param without The ids of the members that would leave, separated by commas. NULL or "": none. Borrowed for
- *                the call.
+ * DISTKV_NOT_FOUND for an unknown id; DISTKV_INVALID_ARGUMENT for a weight out of range, or if no node would
+ * remain.
+ *
+ * @param with Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
+ * Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
+ * @param without Comma-separated ids of members. NULL or "": none. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @param json    Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
- *                distkv_bytes_free.
- * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_NOT_FOUND (unknown member id), DISTKV_UNAVAILABLE,
- * DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_UNSUPPORTED,
- * DISTKV_INTERNAL. Thread-safe.
+ * @param json Receives the result as JSON, {"epoch", "moves": [{"partition", "from", "to", "bytes"}], "bytes",
+ * "seconds", "nodes": [{"id", "now", "then"}]} (later versions may add fields), in UTF-8 and not NUL-terminated;
+ * NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_plan_json(const distkv_client *client,
                                       const char *with,
@@ -2495,14 +2498,14 @@ distkv_future *distkv_client_plan_json_async(const distkv_client *client,
                                              const distkv_options *options);
 
 /**
- * Decommissions a member: its replicas move to other nodes, then it is removed. Returns once the request is
- * committed; distkv_client_ring_json shows progress. Idempotent.
+ * Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once the
+ * request is committed; distkv_client_ring_json shows progress. Idempotent.
  *
- * @param node    The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+ * DISTKV_NOT_FOUND for an unknown id; DISTKV_INVALID_ARGUMENT if no node would remain to hold its replicas.
+ *
+ * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @return NULL, or DISTKV_INVALID_ARGUMENT (such as when no node would remain to hold its replicas),
- * DISTKV_NOT_FOUND (unknown member id), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED,
- * DISTKV_WOULD_DEADLOCK, DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_leave(const distkv_client *client,
                                   const char *node,
@@ -2511,7 +2514,7 @@ distkv_error *distkv_client_leave(const distkv_client *client,
 /**
  * Asynchronous form of distkv_client_leave, with the same arguments.
  *
- * @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
 distkv_future *distkv_client_leave_async(const distkv_client *client,
                                          const char *node,
@@ -2520,11 +2523,12 @@ distkv_future *distkv_client_leave_async(const distkv_client *client,
 /**
  * Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
  *
- * @param node    The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
- * @param force   Remove it even if it is up, holds the last copy of any data, or is needed for a partition's
- *                quorum. Data that only it holds is lost.
+ * DISTKV_NOT_FOUND for an unknown id; DISTKV_INVALID_ARGUMENT if it is up, has the last copy of any data, or is
+ * needed for a partition's quorum. `force` removes it anyway, and data that only it holds is lost.
+ *
+ * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @return As distkv_client_leave; DISTKV_INVALID_ARGUMENT also if the removal requires force. Thread-safe.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_remove(const distkv_client *client,
                                    const char *node,
@@ -2534,7 +2538,7 @@ distkv_error *distkv_client_remove(const distkv_client *client,
 /**
  * Asynchronous form of distkv_client_remove, with the same arguments.
  *
- * @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
 distkv_future *distkv_client_remove_async(const distkv_client *client,
                                           const char *node,
@@ -2542,14 +2546,14 @@ distkv_future *distkv_client_remove_async(const distkv_client *client,
                                           const distkv_options *options);
 
 /**
- * Transfers a partition's leadership to another replica. Returns once the request is committed; the transfer
- * follows once the target has caught up.
+ * Transfers the leadership of a partition, counted from 0, to another replica. Returns once the request is
+ * committed; the transfer follows once the target has caught up.
  *
- * @param partition The partition, counted from 0.
- * @param node      The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
- * @param options   Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @return As distkv_client_leave; DISTKV_NOT_FOUND if there is no such partition or the node does not hold it.
- * Thread-safe.
+ * DISTKV_NOT_FOUND if there is no such partition or the node does not hold it.
+ *
+ * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_transfer(const distkv_client *client,
                                      uint32_t partition,
@@ -2559,7 +2563,7 @@ distkv_error *distkv_client_transfer(const distkv_client *client,
 /**
  * Asynchronous form of distkv_client_transfer, with the same arguments.
  *
- * @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
 distkv_future *distkv_client_transfer_async(const distkv_client *client,
                                             uint32_t partition,
@@ -2567,35 +2571,17 @@ distkv_future *distkv_client_transfer_async(const distkv_client *client,
                                             const distkv_options *options);
 
 /**
- * Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
- * open the data. Calling it again changes nothing. Since API version 2.
+ * Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
  *
+ * DISTKV_INVALID_ARGUMENT for a setting out of range.
+ *
+ * @note Give the settings with distkv_options_set_moves_per_node, _move_rate, _paused, _dead_node_timeout_ms and
+ * _max_dead_fraction.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @return NULL; DISTKV_INVALID_ARGUMENT while a member runs an older version, DISTKV_UNAVAILABLE while one is
- * down. Thread-safe.
- */
-distkv_error *distkv_client_finalize_upgrade(const distkv_client *client,
-                                             const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_finalize_upgrade, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
- */
-distkv_future *distkv_client_finalize_upgrade_async(const distkv_client *client,
-                                                    const distkv_options *options);
-
-/**
- * Changes the settings for rebalancing and dead node detection: whichever of distkv_options_set_moves_per_node,
- * _move_rate, _paused, _dead_node_timeout_ms and _max_dead_fraction was set in the options. Other settings are
- * unchanged.
- *
- * @param options What to change, and the call options (timeout); NULL changes nothing. Read during the call
- *                only.
- * @param json    Receives the resulting settings, a JSON object {"moves_per_node", "move_rate", "paused",
- *                "dead_node_timeout_ms", "max_dead_fraction"} to which later versions may add fields, in UTF-8
- *                and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free. May be NULL.
- * @return As distkv_client_leave; DISTKV_INVALID_ARGUMENT for a setting out of range. Thread-safe.
+ * @param json Receives the result as JSON, {"moves_per_node", "move_rate", "paused", "dead_node_timeout_ms",
+ * "max_dead_fraction"} (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free
+ * it with distkv_bytes_free. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_tune(const distkv_client *client,
                                  const distkv_options *options,
@@ -2607,6 +2593,384 @@ distkv_error *distkv_client_tune(const distkv_client *client,
  * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
  */
 distkv_future *distkv_client_tune_async(const distkv_client *client, const distkv_options *options);
+
+/**
+ * Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
+ * open the data. Calling it again changes nothing.
+ *
+ * DISTKV_INVALID_ARGUMENT while a member runs an older version; DISTKV_UNAVAILABLE while one is down. Since API
+ * version 2.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_finalize_upgrade(const distkv_client *client,
+                                             const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_finalize_upgrade, with the same arguments. Since API version 2.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_finalize_upgrade_async(const distkv_client *client,
+                                                    const distkv_options *options);
+
+/**
+ * Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
+ * stage is "waiting", "copying" or "finishing".
+ *
+ * DISTKV_UNSUPPORTED if the responding node is too old to split. Since API version 8.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, {"roots", "settings": {"replication_factor", "auto_split",
+ * "split_size"}, "partitions": [{"partition", "root", "share", "leader", "nodes", "bytes",
+ * "requests_per_second", "hot"}], "splits": [{"partition", "into", "stage", "waiting_for", "bytes", "copied"}]}
+ * (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_scaling_json(const distkv_client *client,
+                                         const distkv_options *options,
+                                         distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_scaling_json, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_scaling_json_async(const distkv_client *client,
+                                                const distkv_options *options);
+
+/**
+ * Changes whichever is given of the replication factor (1 to 9), automatic splitting and the split size (1 MiB
+ * to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
+ * distkv_client_ring_json shows progress.
+ *
+ * DISTKV_INVALID_ARGUMENT for a setting out of range; DISTKV_UNSUPPORTED below feature level 6. Since API
+ * version 8.
+ *
+ * @note Give the settings with distkv_options_set_target_replication_factor, _auto_split and _split_size.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, {"replication_factor", "auto_split", "split_size"} (later versions
+ * may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free. May be
+ * NULL.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_rescale(const distkv_client *client,
+                                    const distkv_options *options,
+                                    distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_rescale, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_rescale_async(const distkv_client *client,
+                                           const distkv_options *options);
+
+/**
+ * Splits a partition in two. Returns once the request is committed; distkv_client_scaling_json shows progress.
+ * Does nothing if the partition has split already. Partitions cannot be merged.
+ *
+ * DISTKV_NOT_FOUND if there is no such partition; DISTKV_INVALID_ARGUMENT if it cannot be split further;
+ * DISTKV_UNSUPPORTED below feature level 6. Since API version 8.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_split(const distkv_client *client,
+                                  uint32_t partition,
+                                  const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_split, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_split_async(const distkv_client *client,
+                                         uint32_t partition,
+                                         const distkv_options *options);
+
+/**
+ * Like distkv_client_plan_json, but also assumes the given settings of distkv_client_rescale, and lists the
+ * splits that precede the moves. Changes nothing. A split's reason is "requested", "size" or "nodes". Since API
+ * version 8.
+ *
+ * @param with Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
+ * Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
+ * @param without Comma-separated ids of members. NULL or "": none. Borrowed for the call.
+ * @note Give the settings with distkv_options_set_target_replication_factor, _auto_split and _split_size.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, {"epoch", "moves": [{"partition", "from", "to", "bytes"}], "bytes",
+ * "seconds", "nodes": [{"id", "now", "then"}], "splits": [{"partition", "into", "reason", "bytes"}]} (later
+ * versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_plan_scaling_json(const distkv_client *client,
+                                              const char *with,
+                                              const char *without,
+                                              const distkv_options *options,
+                                              distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_plan_scaling_json, with the same arguments. Since API version 8.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_plan_scaling_json_async(const distkv_client *client,
+                                                     const char *with,
+                                                     const char *without,
+                                                     const distkv_options *options);
+
+/**
+ * Creates a user without roles. Succeeds if it exists. Names of users and roles have 1 to 64 bytes of letters,
+ * digits and "-_.@:".
+ *
+ * All changes to users, roles and tokens fail with DISTKV_PERMISSION_DENIED unless the caller is an
+ * administrator, with DISTKV_INVALID_ARGUMENT for a malformed or built-in name, with DISTKV_TOO_LARGE at the
+ * limit of the policy's size, and with DISTKV_UNSUPPORTED before an upgrade is finalized. Since API version 3.
+ *
+ * @param user NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_add_user(const distkv_client *client,
+                                     const char *user,
+                                     const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_add_user, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_add_user_async(const distkv_client *client,
+                                            const char *user,
+                                            const distkv_options *options);
+
+/**
+ * Removes a user and its tokens. DISTKV_NOT_FOUND if there is no such user. Since API version 3.
+ *
+ * @param user NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_remove_user(const distkv_client *client,
+                                        const char *user,
+                                        const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_remove_user, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_remove_user_async(const distkv_client *client,
+                                               const char *user,
+                                               const distkv_options *options);
+
+/**
+ * Creates a role without grants. Succeeds if it exists. Since API version 3.
+ *
+ * @param role NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_add_role(const distkv_client *client,
+                                     const char *role,
+                                     const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_add_role, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_add_role_async(const distkv_client *client,
+                                            const char *role,
+                                            const distkv_options *options);
+
+/**
+ * Removes a role, from its users too. DISTKV_NOT_FOUND if there is no such role. Since API version 3.
+ *
+ * @param role NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_remove_role(const distkv_client *client,
+                                        const char *role,
+                                        const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_remove_role, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_remove_role_async(const distkv_client *client,
+                                               const char *role,
+                                               const distkv_options *options);
+
+/**
+ * Gives a role to a user. The built-in role "admin" allows everything. DISTKV_NOT_FOUND if either does not
+ * exist. Since API version 3.
+ *
+ * @param user NUL-terminated. Borrowed for the call.
+ * @param role NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_grant_role(const distkv_client *client,
+                                       const char *user,
+                                       const char *role,
+                                       const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_grant_role, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_grant_role_async(const distkv_client *client,
+                                              const char *user,
+                                              const char *role,
+                                              const distkv_options *options);
+
+/**
+ * Takes a role from a user. DISTKV_NOT_FOUND if there is no such user, or it does not have the role. Since API
+ * version 3.
+ *
+ * @param user NUL-terminated. Borrowed for the call.
+ * @param role NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_revoke_role(const distkv_client *client,
+                                        const char *user,
+                                        const char *role,
+                                        const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_revoke_role, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_revoke_role_async(const distkv_client *client,
+                                               const char *user,
+                                               const char *role,
+                                               const distkv_options *options);
+
+/**
+ * Sets a role's permission on the keys with a prefix. An empty prefix covers all keys. DISTKV_NOT_FOUND if there
+ * is no such role. Since API version 3.
+ *
+ * @param role NUL-terminated. Borrowed for the call.
+ * @param prefix At most 16 KiB. Borrowed for the call.
+ * @param permission A DISTKV_ACCESS_ constant.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_grant_prefix(const distkv_client *client,
+                                         const char *role,
+                                         distkv_slice prefix,
+                                         int permission,
+                                         const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_grant_prefix, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_grant_prefix_async(const distkv_client *client,
+                                                const char *role,
+                                                distkv_slice prefix,
+                                                int permission,
+                                                const distkv_options *options);
+
+/**
+ * Removes a role's grant on exactly this prefix. DISTKV_NOT_FOUND if there is no such role or grant. Since API
+ * version 3.
+ *
+ * @param role NUL-terminated. Borrowed for the call.
+ * @param prefix At most 16 KiB. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_revoke_prefix(const distkv_client *client,
+                                          const char *role,
+                                          distkv_slice prefix,
+                                          const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_revoke_prefix, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_revoke_prefix_async(const distkv_client *client,
+                                                 const char *role,
+                                                 distkv_slice prefix,
+                                                 const distkv_options *options);
+
+/**
+ * Returns a new token for a user. Only its hash is stored, so it cannot be shown again. DISTKV_NOT_FOUND if
+ * there is no such user. Since API version 3.
+ *
+ * @param user NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param token Receives the result, in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_create_token(const distkv_client *client,
+                                         const char *user,
+                                         const distkv_options *options,
+                                         distkv_bytes **token);
+
+/**
+ * Asynchronous form of distkv_client_create_token, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_create_token_async(const distkv_client *client,
+                                                const char *user,
+                                                const distkv_options *options);
+
+/**
+ * Revokes the token "dkv_ID_SECRET", given its ID from distkv_client_access_list_json or the whole token.
+ * DISTKV_NOT_FOUND if there is no such token. Since API version 3.
+ *
+ * @param id NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_revoke_token(const distkv_client *client,
+                                         const char *id,
+                                         const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_revoke_token, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_revoke_token_async(const distkv_client *client,
+                                                const char *id,
+                                                const distkv_options *options);
+
+/**
+ * Returns all users and roles. Tokens are listed by id. For administrators only. Since API version 3.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, {"users": [{"name", "roles", "tokens"}], "roles": [{"name", "grants":
+ * [{"prefix": [byte values], "permission"}]}]} (later versions may add fields), in UTF-8 and not NUL-terminated;
+ * NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_access_list_json(const distkv_client *client,
+                                             const distkv_options *options,
+                                             distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_access_list_json, with the same arguments. Since API version 3.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_access_list_json_async(const distkv_client *client,
+                                                    const distkv_options *options);
 
 /**
  * Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one current
@@ -2644,105 +3008,6 @@ distkv_error *distkv_options_set_auto_split(distkv_options *options,
  */
 distkv_error *distkv_options_set_split_size(distkv_options *options,
                                             uint64_t bytes);
-
-/**
- * Returns the scaling settings, each partition with its load, and the running and waiting splits, as a JSON
- * object {"roots", "settings", "partitions": [{"partition", "root", "share", "leader", "nodes", "bytes",
- * "requests_per_second", "hot"}], "splits": [{"partition", "into", "stage", "waiting_for", "bytes", "copied"}]};
- * later versions may add fields. The stage is "waiting", "copying" or "finishing". Since API version 8.
- *
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @param json    Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
- *                distkv_bytes_free.
- * @return As distkv_client_ring_json. Thread-safe.
- */
-distkv_error *distkv_client_scaling_json(const distkv_client *client,
-                                         const distkv_options *options,
-                                         distkv_bytes **json);
-
-/**
- * Asynchronous form of distkv_client_scaling_json, with the same arguments. Since API version 8.
- *
- * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
- */
-distkv_future *distkv_client_scaling_json_async(const distkv_client *client,
-                                                const distkv_options *options);
-
-/**
- * Changes the replication factor or the settings for splits: whichever of
- * distkv_options_set_target_replication_factor, _auto_split and _split_size was set in the options. Replicas are
- * then added or removed one at a time; distkv_client_ring_json shows progress. Since API version 8.
- *
- * @param options What to change, and the call options (timeout); NULL changes nothing. Read during the call
- *                only.
- * @param json    Receives the resulting settings, a JSON object {"replication_factor", "auto_split",
- *                "split_size"} to which later versions may add fields, in UTF-8 and not NUL-terminated; NULL on
- *                failure. Free it with distkv_bytes_free. May be NULL.
- * @return As distkv_client_leave; DISTKV_INVALID_ARGUMENT for a setting out of range, DISTKV_UNSUPPORTED below
- * feature level 6. Thread-safe.
- */
-distkv_error *distkv_client_rescale(const distkv_client *client,
-                                    const distkv_options *options,
-                                    distkv_bytes **json);
-
-/**
- * Asynchronous form of distkv_client_rescale, with the same arguments. Since API version 8.
- *
- * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
- */
-distkv_future *distkv_client_rescale_async(const distkv_client *client,
-                                           const distkv_options *options);
-
-/**
- * Splits a partition in two. Returns once the request is committed; distkv_client_scaling_json shows progress.
- * Does nothing if the partition has split already. Partitions cannot be merged. Since API version 8.
- *
- * @param partition The partition's number.
- * @param options   Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @return As distkv_client_leave; DISTKV_NOT_FOUND if there is no such partition, DISTKV_INVALID_ARGUMENT if it
- * cannot be split further, DISTKV_UNSUPPORTED below feature level 6. Thread-safe.
- */
-distkv_error *distkv_client_split(const distkv_client *client,
-                                  uint32_t partition,
-                                  const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_split, with the same arguments. Since API version 8.
- *
- * @return A future, never NULL; distkv_future_error returns its outcome. Thread-safe.
- */
-distkv_future *distkv_client_split_async(const distkv_client *client,
-                                         uint32_t partition,
-                                         const distkv_options *options);
-
-/**
- * Like distkv_client_plan_json, but also assumes the settings that distkv_client_rescale would apply with these
- * options. Changes nothing. The JSON object has one more field, "splits": [{"partition", "into", "reason",
- * "bytes"}], with the splits that precede the moves. The reason is "requested", "size" or "nodes". Since API
- * version 8.
- *
- * @param with    As for distkv_client_plan_json.
- * @param without As for distkv_client_plan_json.
- * @param options The settings to assume, and the call options (timeout). May be NULL. Read during the call only.
- * @param json    Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
- *                distkv_bytes_free.
- * @return As distkv_client_plan_json and distkv_client_rescale. Thread-safe.
- */
-distkv_error *distkv_client_plan_scaling_json(const distkv_client *client,
-                                              const char *with,
-                                              const char *without,
-                                              const distkv_options *options,
-                                              distkv_bytes **json);
-
-/**
- * Asynchronous form of distkv_client_plan_scaling_json, with the same arguments. Since API version 8.
- *
- * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
- */
-distkv_future *distkv_client_plan_scaling_json_async(const distkv_client *client,
-                                                     const char *with,
-                                                     const char *without,
-                                                     const distkv_options *options);
 
 /**
  * Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
@@ -2865,228 +3130,6 @@ distkv_future *distkv_restore_async(const char *path,
                                     const distkv_options *options);
 
 /**
- * Creates a user without roles. Succeeds if it exists. Since API version 3.
- *
- * @param user    1 to 64 bytes of letters, digits and "-_.@:", NUL-terminated, like all names of users and roles.
- *                Borrowed for the call.
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @return NULL, or DISTKV_UNAUTHENTICATED, DISTKV_PERMISSION_DENIED (the caller is not an administrator),
- * DISTKV_INVALID_ARGUMENT (such as a malformed or built-in name), DISTKV_TOO_LARGE, DISTKV_UNSUPPORTED (an upgrade
- * is not finalized), DISTKV_UNAVAILABLE, DISTKV_TIMEOUT, DISTKV_CLOSED, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK,
- * DISTKV_CANCELLED, DISTKV_INTERNAL. Thread-safe.
- */
-distkv_error *distkv_client_add_user(const distkv_client *client,
-                                     const char *user,
-                                     const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_add_user, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_add_user_async(const distkv_client *client,
-                                            const char *user,
-                                            const distkv_options *options);
-
-/**
- * Removes a user and its tokens. Since API version 3.
- *
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_remove_user(const distkv_client *client,
-                                        const char *user,
-                                        const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_remove_user, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_remove_user_async(const distkv_client *client,
-                                               const char *user,
-                                               const distkv_options *options);
-
-/**
- * Creates a role without grants. Succeeds if it exists. Since API version 3.
- *
- * @return As distkv_client_add_user. Thread-safe.
- */
-distkv_error *distkv_client_add_role(const distkv_client *client,
-                                     const char *role,
-                                     const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_add_role, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_add_role_async(const distkv_client *client,
-                                            const char *role,
-                                            const distkv_options *options);
-
-/**
- * Removes a role, from its users too. Since API version 3.
- *
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_remove_role(const distkv_client *client,
-                                        const char *role,
-                                        const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_remove_role, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_remove_role_async(const distkv_client *client,
-                                               const char *role,
-                                               const distkv_options *options);
-
-/**
- * Gives a role to a user. Since API version 3.
- *
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_grant_role(const distkv_client *client,
-                                       const char *user,
-                                       const char *role,
-                                       const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_grant_role, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_grant_role_async(const distkv_client *client,
-                                              const char *user,
-                                              const char *role,
-                                              const distkv_options *options);
-
-/**
- * Takes a role from a user. Since API version 3.
- *
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_revoke_role(const distkv_client *client,
-                                        const char *user,
-                                        const char *role,
-                                        const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_revoke_role, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_revoke_role_async(const distkv_client *client,
-                                               const char *user,
-                                               const char *role,
-                                               const distkv_options *options);
-
-/**
- * Sets a role's permission on the keys that start with a prefix. Since API version 3.
- *
- * @param prefix     Empty for all keys. Borrowed for the call.
- * @param permission A DISTKV_ACCESS_ constant.
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_grant_prefix(const distkv_client *client,
-                                         const char *role,
-                                         distkv_slice prefix,
-                                         int permission,
-                                         const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_grant_prefix, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_grant_prefix_async(const distkv_client *client,
-                                                const char *role,
-                                                distkv_slice prefix,
-                                                int permission,
-                                                const distkv_options *options);
-
-/**
- * Removes a role's grant on exactly this prefix. Since API version 3.
- *
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_revoke_prefix(const distkv_client *client,
-                                          const char *role,
-                                          distkv_slice prefix,
-                                          const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_revoke_prefix, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_revoke_prefix_async(const distkv_client *client,
-                                                 const char *role,
-                                                 distkv_slice prefix,
-                                                 const distkv_options *options);
-
-/**
- * Revokes the token "dkv_ID_SECRET", given its ID or the whole token. Since API version 3.
- *
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_revoke_token(const distkv_client *client,
-                                         const char *id,
-                                         const distkv_options *options);
-
-/**
- * Asynchronous form of distkv_client_revoke_token, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
- */
-distkv_future *distkv_client_revoke_token_async(const distkv_client *client,
-                                                const char *id,
-                                                const distkv_options *options);
-
-/**
- * Creates a token for a user. It cannot be shown again. Since API version 3.
- *
- * @param token Receives the token, in ASCII and not NUL-terminated, NULL on failure. Free it with
- *              distkv_bytes_free.
- * @return As distkv_client_add_user; also DISTKV_NOT_FOUND. Thread-safe.
- */
-distkv_error *distkv_client_create_token(const distkv_client *client,
-                                         const char *user,
-                                         const distkv_options *options,
-                                         distkv_bytes **token);
-
-/**
- * Asynchronous form of distkv_client_create_token, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
- */
-distkv_future *distkv_client_create_token_async(const distkv_client *client,
-                                                const char *user,
-                                                const distkv_options *options);
-
-/**
- * Returns all users and roles as a JSON object {"users": [{"name", "roles", "tokens"}], "roles": [{"name",
- * "grants": [{"prefix", "permission"}]}]}. Tokens are listed by id, and a prefix is an array of byte values; later
- * versions may add fields. Since API version 3.
- *
- * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
- *             distkv_bytes_free.
- * @return As distkv_client_add_user. Thread-safe.
- */
-distkv_error *distkv_client_access_list_json(const distkv_client *client,
-                                             const distkv_options *options,
-                                             distkv_bytes **json);
-
-/**
- * Asynchronous form of distkv_client_access_list_json, with the same arguments.
- *
- * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
- */
-distkv_future *distkv_client_access_list_json_async(const distkv_client *client,
-                                                    const distkv_options *options);
-
-/**
  * Blocks until a future is complete.
  *
  * @param timeout_ms Maximum wait in milliseconds; 0 for no limit but the call's own timeout.
@@ -3201,11 +3244,8 @@ distkv_error *distkv_future_get_answers(const distkv_future *future,
                                         distkv_answers **answers);
 
 /**
- * Takes the result of distkv_client_status_json_async, distkv_client_members_json_async,
- * distkv_client_ring_json_async, distkv_client_plan_json_async, distkv_client_access_list_json_async,
- * distkv_client_tune_async, distkv_client_scaling_json_async, distkv_client_rescale_async,
- * distkv_client_plan_scaling_json_async, distkv_client_backup_async, distkv_client_restore_async,
- * distkv_restore_async or distkv_verify_backup_async. Blocks until the future is complete.
+ * Takes the result of a call that returns JSON, such as distkv_client_status_json_async or
+ * distkv_client_backup_async. Blocks until the future is complete.
  *
  * @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
  *             distkv_bytes_free.

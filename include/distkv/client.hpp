@@ -19,6 +19,7 @@
 #include "backup.hpp"
 #include "batch.hpp"
 #include "bytes.hpp"
+#include "calls.hpp"
 #include "coordination.hpp"
 #include "error.hpp"
 #include "future.hpp"
@@ -32,10 +33,10 @@ namespace distkv {
 
 /// A client: the verbs, over a node in this process (node::client) or over the network. Keys have 1 byte to 16 KiB,
 /// values up to 8 MiB. A change is safe on a majority of the key's replicas when its call returns.
-/// The methods for users, roles and tokens are in access.hpp; transact, commit and increment in transaction.hpp;
-/// those for TTLs, leases, locks, elections and watches in coordination.hpp; backup and restore in backup.hpp;
-/// splits, the replication factor and the _by_partition forms of multi-key calls in scaling.hpp.
-class client : public detail::access_methods<client>,
+/// The methods for counters, prefixes, administration and access control are in calls.hpp; transact and commit in
+/// transaction.hpp; those for TTLs, leases, locks, elections and watches in coordination.hpp; backup and restore in
+/// backup.hpp; the _by_partition forms of multi-key calls in scaling.hpp.
+class client : public detail::forwarded_methods<client>,
                public detail::transaction_methods<client>,
                public detail::coordination_methods<client>,
                public detail::backup_methods<client>,
@@ -238,143 +239,6 @@ public:
         return detail::outcome(failure, distkv::scan(begun));
     }
 
-    /// The number of keys with a prefix; by default, of all keys. It reads like a scan, and the timeout applies to each
-    /// page.
-    result<std::uint64_t> count(slice prefix = {}, const read_options &options = {}) const
-    {
-        std::uint64_t keys = 0;
-        distkv_error *failure = detail::settings(options).call(
-            [&](const distkv_options *settings) { return distkv_client_count(handle(), prefix, settings, &keys); });
-        return detail::outcome(failure, keys);
-    }
-    future<std::uint64_t> count_async(slice prefix = {}, const read_options &options = {}) const
-    {
-        return detail::begin(options, take_count, [&](const distkv_options *settings) {
-            return distkv_client_count_async(handle(), prefix, settings);
-        });
-    }
-
-    /// Removes the keys with a prefix and returns their number. Not atomic: after a failure, some may be removed. An
-    /// empty prefix removes every key, and needs `allow_all`. The timeout applies to each page.
-    result<std::uint64_t> erase_prefix(slice prefix, bool allow_all = false, time_limit timeout = {}) const
-    {
-        std::uint64_t keys = 0;
-        distkv_error *failure = detail::settings(timeout).call([&](const distkv_options *settings) {
-            return distkv_client_delete_prefix(handle(), prefix, allow_all, settings, &keys);
-        });
-        return detail::outcome(failure, keys);
-    }
-    future<std::uint64_t> erase_prefix_async(slice prefix, bool allow_all = false, time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, take_count, [&](const distkv_options *settings) {
-            return distkv_client_delete_prefix_async(handle(), prefix, allow_all, settings);
-        });
-    }
-
-    // Administration. What is told is JSON, whose fields distkv.h lists at the function of the same name.
-
-    /// What the node that answers knows of itself and its cluster.
-    result<std::string> status_json() const { return tell(distkv_client_status_json); }
-    future<std::string> status_json_async() const { return {distkv_client_status_json_async(handle()), take_json}; }
-
-    /// The members of the cluster.
-    result<std::string> members_json() const { return tell(distkv_client_members_json); }
-    future<std::string> members_json_async() const { return {distkv_client_members_json_async(handle()), take_json}; }
-
-    /// Who holds and leads how much, and the moves under way.
-    result<std::string> ring_json() const { return tell(distkv_client_ring_json); }
-    future<std::string> ring_json_async() const { return {distkv_client_ring_json_async(handle()), take_json}; }
-
-    /// Which moves are to come; or would be, if nodes came and went. `with` has the weight and zone of newcomers, as in
-    /// "1:rack-2,0.5", `without` the ids of members, separated by commas. Changes nothing.
-    result<std::string> plan_json(const std::string &with = {}, const std::string &without = {},
-                                  time_limit timeout = {}) const
-    {
-        distkv_bytes *json = nullptr;
-        distkv_error *failure = detail::settings(timeout).call([&](const distkv_options *settings) {
-            return distkv_client_plan_json(handle(), with.c_str(), without.c_str(), settings, &json);
-        });
-        return detail::outcome(failure, detail::to_text(json));
-    }
-    future<std::string> plan_json_async(const std::string &with = {}, const std::string &without = {},
-                                        time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, take_json, [&](const distkv_options *settings) {
-            return distkv_client_plan_json_async(handle(), with.c_str(), without.c_str(), settings);
-        });
-    }
-
-    /// Changes how eagerly the cluster moves replicas and what it takes for dead. Answers what that is then, as JSON.
-    result<std::string> tune(const tuning &tuning = {}) const
-    {
-        distkv_bytes *json = nullptr;
-        distkv_error *failure = detail::settings(tuning).call(
-            [&](const distkv_options *settings) { return distkv_client_tune(handle(), settings, &json); });
-        return detail::outcome(failure, detail::to_text(json));
-    }
-    future<std::string> tune_async(const tuning &tuning = {}) const
-    {
-        return detail::begin(tuning, take_json, [&](const distkv_options *settings) {
-            return distkv_client_tune_async(handle(), settings);
-        });
-    }
-
-    /// Has a member leave: its replicas go to others, then it is removed. Returns once that is decided.
-    result<void> leave(const std::string &node, time_limit timeout = {}) const
-    {
-        return detail::outcome(detail::settings(timeout).call(
-            [&](const distkv_options *settings) { return distkv_client_leave(handle(), node.c_str(), settings); }));
-    }
-    future<void> leave_async(const std::string &node, time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, detail::take_nothing, [&](const distkv_options *settings) {
-            return distkv_client_leave_async(handle(), node.c_str(), settings);
-        });
-    }
-
-    /// Removes a member that will not come back. `force`: although it is up, or has the last copy of something, which
-    /// is lost then.
-    result<void> remove(const std::string &node, bool force = false, time_limit timeout = {}) const
-    {
-        return detail::outcome(detail::settings(timeout).call([&](const distkv_options *settings) {
-            return distkv_client_remove(handle(), node.c_str(), force, settings);
-        }));
-    }
-    future<void> remove_async(const std::string &node, bool force = false, time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, detail::take_nothing, [&](const distkv_options *settings) {
-            return distkv_client_remove_async(handle(), node.c_str(), force, settings);
-        });
-    }
-
-    /// Has a partition led by another one of the nodes that hold it. Returns once that is decided.
-    result<void> transfer(std::uint32_t partition, const std::string &node, time_limit timeout = {}) const
-    {
-        return detail::outcome(detail::settings(timeout).call([&](const distkv_options *settings) {
-            return distkv_client_transfer(handle(), partition, node.c_str(), settings);
-        }));
-    }
-    future<void> transfer_async(std::uint32_t partition, const std::string &node, time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, detail::take_nothing, [&](const distkv_options *settings) {
-            return distkv_client_transfer_async(handle(), partition, node.c_str(), settings);
-        });
-    }
-
-    /// Raises the feature level, after all nodes were upgraded. Older versions can then neither join nor open the data.
-    result<void> finalize_upgrade(time_limit timeout = {}) const
-    {
-        return detail::outcome(detail::settings(timeout).call([&](const distkv_options *settings) {
-            return distkv_client_finalize_upgrade(handle(), settings);
-        }));
-    }
-    future<void> finalize_upgrade_async(time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, detail::take_nothing, [&](const distkv_options *settings) {
-            return distkv_client_finalize_upgrade_async(handle(), settings);
-        });
-    }
-
     /// Closes the client: calls under way end, later ones answer errc::closed. Others go on.
     result<void> close() const { return detail::outcome(distkv_client_close(handle())); }
 
@@ -417,13 +281,6 @@ private:
         }
     }
 
-    result<std::string> tell(distkv_error *(*ask)(const distkv_client *, distkv_bytes **)) const
-    {
-        distkv_bytes *json = nullptr;
-        distkv_error *failure = ask(handle(), &json);
-        return detail::outcome(failure, detail::to_text(json));
-    }
-
     static result<client> take_client(const distkv_future *from)
     {
         distkv_client *opened = nullptr;
@@ -441,14 +298,6 @@ private:
         bool existed = false;
         distkv_error *failure = distkv_future_get_existed(from, &existed);
         return detail::outcome(failure, existed);
-    }
-    static result<std::uint64_t> take_count(const distkv_future *from)
-    {
-        return detail::take_number<std::uint64_t, distkv_future_get_count>(from);
-    }
-    static result<std::string> take_json(const distkv_future *from)
-    {
-        return detail::take_string<distkv_future_get_json>(from);
     }
 
     struct free {

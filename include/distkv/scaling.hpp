@@ -1,4 +1,4 @@
-/// Partition splits and the replication factor. Reports are JSON; distkv.h lists their fields.
+/// Multi-key calls that are atomic per current partition.
 
 #ifndef DISTKV_SCALING_HPP
 #define DISTKV_SCALING_HPP
@@ -20,73 +20,10 @@
 namespace distkv {
 namespace detail {
 
-/// The methods of distkv::client for splits and the replication factor.
+/// The _by_partition methods of distkv::client.
 template <class Client>
 class scaling_methods {
 public:
-    /// The scaling settings, each partition with its load, and the running and waiting splits.
-    result<std::string> scaling_json(time_limit timeout = {}) const
-    {
-        distkv_bytes *json = nullptr;
-        distkv_error *failure = settings(timeout).call(
-            [&](const distkv_options *given) { return distkv_client_scaling_json(c_client(), given, &json); });
-        return outcome(failure, to_text(json));
-    }
-    future<std::string> scaling_json_async(time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, take_string<distkv_future_get_json>, [&](const distkv_options *given) {
-            return distkv_client_scaling_json_async(c_client(), given);
-        });
-    }
-
-    /// Changes the replication factor or the settings for splits, and returns the resulting settings. Replicas are then
-    /// added or removed one at a time; ring_json shows progress.
-    result<std::string> rescale(const scaling_options &options = {}) const
-    {
-        distkv_bytes *json = nullptr;
-        distkv_error *failure = settings(options).call(
-            [&](const distkv_options *given) { return distkv_client_rescale(c_client(), given, &json); });
-        return outcome(failure, to_text(json));
-    }
-    future<std::string> rescale_async(const scaling_options &options = {}) const
-    {
-        return detail::begin(options, take_string<distkv_future_get_json>, [&](const distkv_options *given) {
-            return distkv_client_rescale_async(c_client(), given);
-        });
-    }
-
-    /// Splits a partition in two. Returns once the request is committed; scaling_json shows progress. Does nothing if
-    /// the partition has split already. Partitions cannot be merged.
-    result<void> split(std::uint32_t partition, time_limit timeout = {}) const
-    {
-        return outcome(settings(timeout).call(
-            [&](const distkv_options *given) { return distkv_client_split(c_client(), partition, given); }));
-    }
-    future<void> split_async(std::uint32_t partition, time_limit timeout = {}) const
-    {
-        return detail::begin(timeout, take_nothing, [&](const distkv_options *given) {
-            return distkv_client_split_async(c_client(), partition, given);
-        });
-    }
-
-    /// Like plan_json, but also assumes these settings, and lists the splits that precede the moves. Changes nothing.
-    result<std::string> plan_scaling_json(const std::string &with = {}, const std::string &without = {},
-                                          const scaling_options &options = {}) const
-    {
-        distkv_bytes *json = nullptr;
-        distkv_error *failure = settings(options).call([&](const distkv_options *given) {
-            return distkv_client_plan_scaling_json(c_client(), with.c_str(), without.c_str(), given, &json);
-        });
-        return outcome(failure, to_text(json));
-    }
-    future<std::string> plan_scaling_json_async(const std::string &with = {}, const std::string &without = {},
-                                                const scaling_options &options = {}) const
-    {
-        return detail::begin(options, take_string<distkv_future_get_json>, [&](const distkv_options *given) {
-            return distkv_client_plan_scaling_json_async(c_client(), with.c_str(), without.c_str(), given);
-        });
-    }
-
     /// Like get_many, but only the keys of one current partition are read at one moment.
     template <class Keys = std::initializer_list<slice>>
     result<answers<std::optional<value>>> get_many_by_partition(const Keys &keys,

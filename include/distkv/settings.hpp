@@ -39,6 +39,12 @@ inline std::chrono::milliseconds from_ms(std::uint64_t ms) noexcept
     return std::chrono::milliseconds(static_cast<std::chrono::milliseconds::rep>(ms));
 }
 
+/// A name cut off at a NUL could be another user's or node's, so it is replaced by one that the library rejects.
+inline const char *to_name(const std::string &name) noexcept
+{
+    return name.find('\0') == std::string::npos ? name.c_str() : "(contains NUL)";
+}
+
 /// Borrows the key of a fence.
 inline distkv_fence to_fence(const fence &from) noexcept
 {

@@ -292,23 +292,6 @@ public:
         return begin_commit(conditions, writes, settings(write_options{timeout}, held));
     }
 
-    /// Atomically adds to the decimal integer stored in a key, and returns the new value. An absent key counts as 0.
-    /// errc::invalid_argument if the stored value is not a decimal integer or the sum overflows.
-    result<std::int64_t> increment(slice key, std::int64_t by = 1, time_limit timeout = {}) const
-    {
-        std::int64_t sum = 0;
-        distkv_error *failure = settings(timeout).call([&](const distkv_options *options) {
-            return distkv_client_increment(client_handle(), key, by, options, &sum);
-        });
-        return outcome(failure, sum);
-    }
-    future<std::int64_t> increment_async(slice key, std::int64_t by = 1, time_limit timeout = {}) const
-    {
-        return begin(timeout, take_number<std::int64_t, distkv_future_get_integer>, [&](const distkv_options *options) {
-            return distkv_client_increment_async(client_handle(), key, by, options);
-        });
-    }
-
 private:
     const distkv_client *client_handle() const noexcept { return static_cast<const Client *>(this)->handle(); }
 

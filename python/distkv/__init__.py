@@ -19,8 +19,6 @@ import importlib
 from types import ModuleType
 
 from . import _client_mapping, _deferred, _gevent, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
-from ._access import AccessList, Grant, RoleInfo, UserInfo
-from ._backup import BackupInfo
 from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._errors import (
@@ -62,13 +60,53 @@ from ._native import (
     restore,
     verify_backup,
 )
-from ._ring import Move, Newcomer, NodeLoad, Plan, PlannedLoad, PlannedMove, Ring, Tuning
-from ._scaling import PartitionStatus, PlannedSplit, Scaling, ScalingPlan, ScalingStatus, SplitStatus
-from ._status import Member, Status
+from ._reports import (
+    # BEGIN GENERATED: python_imports
+    AccessList,
+    BackupInfo,
+    Grant,
+    Member,
+    Move,
+    NodeLoad,
+    PartitionStatus,
+    Plan,
+    PlannedLoad,
+    PlannedMove,
+    PlannedSplit,
+    Ring,
+    RoleInfo,
+    Scaling,
+    ScalingPlan,
+    ScalingStatus,
+    SplitStatus,
+    Status,
+    UserInfo,
+    # END GENERATED
+)
+from ._ring import Newcomer, Tuning
 
 __all__ = [
+    # BEGIN GENERATED: python_exports
     "AccessList",
     "BackupInfo",
+    "Grant",
+    "Member",
+    "Move",
+    "NodeLoad",
+    "PartitionStatus",
+    "Plan",
+    "PlannedLoad",
+    "PlannedMove",
+    "PlannedSplit",
+    "Ring",
+    "RoleInfo",
+    "Scaling",
+    "ScalingPlan",
+    "ScalingStatus",
+    "SplitStatus",
+    "Status",
+    "UserInfo",
+    # END GENERATED
     "CancelledError",
     "Check",
     "Client",
@@ -80,34 +118,18 @@ __all__ = [
     "Event",
     "Fence",
     "ForkedError",
-    "Grant",
     "InternalError",
     "InvalidArgumentError",
     "Lease",
     "Lock",
     "Map",
-    "Member",
-    "Move",
     "Newcomer",
     "Node",
-    "NodeLoad",
     "NotFoundError",
     "OverloadedError",
-    "PartitionStatus",
     "PermissionDeniedError",
-    "Plan",
-    "PlannedLoad",
-    "PlannedMove",
-    "PlannedSplit",
-    "Ring",
-    "RoleInfo",
-    "Scaling",
-    "ScalingPlan",
-    "ScalingStatus",
     "Scan",
     "SessionExpiredError",
-    "SplitStatus",
-    "Status",
     "StorageFullError",
     "TimeoutError",
     "TooLargeError",
@@ -117,7 +139,6 @@ __all__ = [
     "UnauthenticatedError",
     "UnavailableError",
     "UnsupportedError",
-    "UserInfo",
     "Watch",
     "WouldDeadlockError",
     "WrongClusterError",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, cast
 
 from . import _native
-from ._backup import BackupInfo
+from ._reports import BackupInfo
 from ._types import Duration, FilePath, Size
 
 

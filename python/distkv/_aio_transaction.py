@@ -1,4 +1,4 @@
-"""`distkv.aio.Transaction`, and the methods of `distkv.aio.Client` for transactions, counters and prefixes."""
+"""`distkv.aio.Transaction`, and the methods of `distkv.aio.Client` for transactions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from ._types import Duration
 
 if TYPE_CHECKING:
     from ._native import _Bytes, _Fence, _Lease, _Write
-    from ._types import _Consistency, _Prefer
 
 _T = TypeVar("_T")
 
@@ -136,22 +135,3 @@ class TransactionMethods:
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write."""
         return cast(list[int | bool], await self._client.commit(checks, writes, fence=fence, timeout=timeout))
-
-    async def increment(self, key: _Bytes, by: int = 1, *, timeout: Duration | None = None) -> int:
-        """Atomically adds `by` to a decimal integer and returns the new value."""
-        return cast(int, await self._client.increment(key, by, timeout=timeout))
-
-    async def count(
-        self,
-        prefix: _Bytes | None = None,
-        *,
-        consistency: _Consistency = "linearizable",
-        prefer: _Prefer = "leader",
-        timeout: Duration | None = None,
-    ) -> int:
-        """Returns the number of keys with a prefix; without one, of all keys."""
-        return cast(int, await self._client.count(prefix, consistency=consistency, prefer=prefer, timeout=timeout))
-
-    async def delete_prefix(self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None) -> int:
-        """Deletes the keys with a prefix, not atomically, and returns their number."""
-        return cast(int, await self._client.delete_prefix(prefix, allow_all=allow_all, timeout=timeout))

@@ -6,9 +6,7 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import Any, get_args, get_origin
 
-from . import _access, _backup, _ring, _scaling, _status
-
-_CLASSES = vars(_access) | vars(_backup) | vars(_ring) | vars(_scaling) | vars(_status)
+from . import _reports
 
 # Fields whose name or unit differs from the JSON form.
 _READERS: dict[str, Callable[[Any], Any]] = {
@@ -19,8 +17,9 @@ _READERS: dict[str, Callable[[Any], Any]] = {
 
 
 def decode(class_name: str, text: str) -> Any:
-    """Builds the named dataclass. Keys that it does not declare are ignored."""
-    return _build(_CLASSES[class_name], json.loads(text))
+    """Builds the named dataclass, or a list of them. Keys that it does not declare are ignored."""
+    record, value = getattr(_reports, class_name), json.loads(text)
+    return [_build(record, item) for item in value] if isinstance(value, list) else _build(record, value)
 
 
 def _build(annotation: Any, value: Any) -> Any:

@@ -36,10 +36,9 @@ from typing import (
 import distkv
 
 from . import _native, _update
-from ._aio_access import AccessMethods as _AccessMethods
-from ._aio_administration import AdministrationMethods as _AdministrationMethods
 from ._aio_backup import BackupMethods as _BackupMethods
 from ._aio_backup import restore, verify_backup
+from ._aio_calls import ForwardedMethods as _ForwardedMethods
 from ._aio_coordination import CoordinationMethods as _CoordinationMethods
 from ._aio_coordination import Lease, Lock, Watch
 from ._aio_mapping import MappingMethods as _MappingMethods
@@ -47,9 +46,9 @@ from ._aio_scan import Scan
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
 from ._entry import Entry
+from ._reports import Status
 from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
-from ._status import Status
 from ._types import Addresses, Duration, FilePath
 
 __all__ = ["Client", "Lease", "Lock", "Node", "Scan", "Transaction", "Watch", "connect", "open", "restore", "verify_backup"]
@@ -68,9 +67,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class Client(
-    _AccessMethods, _AdministrationMethods, _BackupMethods, _CoordinationMethods, _MappingMethods, _TransactionMethods
-):
+class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMethods, _TransactionMethods):
     """A handle with the verbs, each to be awaited; `connect`, `open` and `Node.client` make them, and `Client`
     makes one of any `distkv.Client`, which both then use. See `distkv.Client` for what each verb does."""
 

@@ -37,15 +37,17 @@ pub fn items<T>(
 macro_rules! by_type {
     ($($name:ident)*) => {$(
         pub fn $name<'a, 'py, T: FromPyObject<'a, 'py>>(given: &'a Bound<'py, PyAny>) -> PyResult<T> {
-            given.extract::<T>().map_err(|error| named(given.py(), stringify!($name), error.into()))
+            given.extract::<T>()
+                .map_err(|error| $crate::argument::named(given.py(), stringify!($name), error.into()))
         }
     )*};
 }
 
+pub(crate) use by_type;
+
 by_type! {
-    allow_all auto_split by by_partition consistency copy data_dir force id if_absent if_revision initial keys_only
-    limit mark_synced max_dead_fraction moves_per_node node partition partitions path paused permission prefer
-    replication_factor reverse revision revision_floor role shared user with_nodes without_nodes
+    by_partition consistency copy data_dir if_absent if_revision initial keys_only limit mark_synced partitions path
+    prefer replication_factor reverse revision revision_floor shared
 }
 
 fn optional<T>(

@@ -362,7 +362,7 @@ pub fn object<'py, T: IntoPyObjectExt<'py>>(py: Python<'py>, value: T) -> PyResu
     value.into_py_any(py)
 }
 
-/// [`object`] for an integer or boolean, usable as the `show` of [`Client::call`].
+/// [`object`] for an integer, boolean or string, usable as the `show` of [`Client::call`].
 pub fn number<T: for<'py> IntoPyObject<'py>>(py: Python<'_>, number: T) -> PyResult<Py<PyAny>> {
     object(py, number)
 }

@@ -275,7 +275,7 @@ pub fn entry<'py>(py: Python<'py>, entry: &Entry) -> PyResult<Bound<'py, PyAny>>
     CLASS.import(py, "distkv._entry", "Entry")?.call1((value, entry.revision, consistency))
 }
 
-/// Builds the dataclass `distkv.<class>` from the serde form of a status record.
+/// Builds the dataclass `distkv.<class>` from the serde form of a record, or a list of them from a list.
 pub fn record<'py>(
     py: Python<'py>,
     class: &str,

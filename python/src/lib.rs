@@ -15,13 +15,12 @@
 //!   (`bridge`).
 //! - Log handlers run on a Python thread that polls a bounded queue (`logs`).
 
-mod access;
-mod administration;
 mod argument;
 mod backup;
 mod batch;
 mod bridge;
 mod buffer;
+mod calls;
 mod check;
 mod client;
 mod connection;
@@ -37,10 +36,8 @@ mod many;
 mod mapping;
 mod node;
 mod opening;
-mod prefix;
 mod program;
 mod ring;
-mod scaling;
 mod scan;
 mod settings;
 mod thread_exit;

@@ -1,21 +1,13 @@
 //! Converts the arguments of placement and tuning operations.
 
-use kvcore::api::{self, Error, Kind, NodeId, Retune};
+use kvcore::api::{self, Error, Kind, Rescale, Retune};
 use pyo3::prelude::*;
 
 use crate::convert;
-use crate::errors::{exception, raise};
+use crate::errors::exception;
 
 /// Thousandths in one: the core counts parts of a whole in them.
 const MILLI: f64 = 1000.0;
-
-/// A node's id.
-///
-/// # Errors
-/// `InvalidArgument` if it is not hexadecimal.
-pub fn node_id(py: Python<'_>, given: &str) -> PyResult<NodeId> {
-    raise(py, given.parse())
-}
 
 /// A node that is not there yet, from `distkv.Newcomer`.
 #[derive(FromPyObject)]
@@ -30,33 +22,40 @@ impl From<Newcomer> for api::Newcomer {
     }
 }
 
-/// What is to be tuned, as Python has it.
-pub struct Wanted {
-    pub moves_per_node: Option<i64>,
-    pub move_rate: Option<i64>,
-    pub paused: Option<bool>,
-    pub dead_node_timeout: Option<f64>,
-    pub max_dead_fraction: Option<f64>,
+/// Converts the settings to the core's types. The core checks their ranges.
+pub fn retune(
+    py: Python<'_>,
+    moves_per_node: Option<i64>,
+    move_rate: Option<i64>,
+    paused: Option<bool>,
+    dead_node_timeout: Option<f64>,
+    max_dead_fraction: Option<f64>,
+) -> PyResult<Retune> {
+    let timeout = dead_node_timeout.map(|seconds| {
+        let time = convert::seconds(py, "dead_node_timeout", seconds)?;
+        Ok::<_, PyErr>(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+    });
+    Ok(Retune {
+        moves_per_node: convert::setting(py, "moves_per_node", moves_per_node)?,
+        move_rate: convert::setting(py, "move_rate", move_rate)?,
+        paused,
+        dead_node_timeout_ms: timeout.transpose()?,
+        max_dead_milli: max_dead_fraction.map(|given| milli(py, given)).transpose()?,
+    })
 }
 
-impl Wanted {
-    /// What is to be tuned, as the core has it; there it is judged.
-    ///
-    /// # Errors
-    /// `InvalidArgument` for what the core's types cannot hold.
-    pub fn change(self, py: Python<'_>) -> PyResult<Retune> {
-        let timeout = self.dead_node_timeout.map(|seconds| {
-            let time = convert::seconds(py, "dead_node_timeout", seconds)?;
-            Ok::<_, PyErr>(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
-        });
-        Ok(Retune {
-            moves_per_node: convert::setting(py, "moves_per_node", self.moves_per_node)?,
-            move_rate: convert::setting(py, "move_rate", self.move_rate)?,
-            paused: self.paused,
-            dead_node_timeout_ms: timeout.transpose()?,
-            max_dead_milli: self.max_dead_fraction.map(|given| milli(py, given)).transpose()?,
-        })
-    }
+/// Converts the settings to the core's types. The core checks their ranges.
+pub fn rescale(
+    py: Python<'_>,
+    replication_factor: Option<i64>,
+    auto_split: Option<bool>,
+    split_size: Option<i64>,
+) -> PyResult<Rescale> {
+    let mut change = Rescale::default();
+    change.replication_factor = convert::setting(py, "replication_factor", replication_factor)?;
+    change.auto_split = auto_split;
+    change.split_size = convert::setting(py, "split_size", split_size)?;
+    Ok(change)
 }
 
 fn milli(py: Python<'_>, fraction: f64) -> PyResult<u32> {

@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict};
 
-use crate::client::{Client, number, object};
+use crate::client::{Client, object};
 use crate::errors::{guard, raise};
 use crate::handle::{Handle, Resource, get};
 use crate::{argument, check, convert, expiry, many};
@@ -281,26 +281,6 @@ impl Client {
                     object(py, results.collect::<PyResult<Vec<_>>>()?)
                 },
             )
-        })
-    }
-
-    /// Atomically adds `by` to a signed 64-bit integer stored as decimal text, and returns the new value.
-    /// An absent key counts as 0. InvalidArgumentError if the value is not such an integer or would overflow.
-    ///
-    ///     >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
-    ///     (1, -2, b'-2')
-    #[pyo3(signature = (key, by=1, *, timeout=None))]
-    fn increment<'py>(
-        &self,
-        py: Python<'py>,
-        key: &Bound<'py, PyAny>,
-        #[pyo3(from_py_with = argument::by)] by: i64,
-        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        guard(py, || {
-            let key = convert::bytes("key", key)?;
-            let options = convert::options(py, timeout)?;
-            self.call(py, move |client| client.increment(key, by, options), number)
         })
     }
 

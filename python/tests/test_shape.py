@@ -1,5 +1,6 @@
 """The package is what its stubs and the library's table of errors say."""
 
+import ast
 import builtins
 import dataclasses
 import pickle
@@ -115,3 +116,19 @@ def test_members_are_plain_data(node: distkv.Node, db: distkv.Client) -> None:
     assert isinstance(member, distkv.Member)
     assert (member.id, member.address, member.state) == (node.id, node.address, "up")
     assert (member.weight, member.zone, member.replicas) == (1.0, None, 8)
+
+
+def test_the_stubs_have_the_docstrings() -> None:
+    def public(owner, body):
+        for node in body:
+            if isinstance(node, ast.ClassDef | ast.FunctionDef) and not node.name.startswith("_"):
+                yield node, getattr(owner, node.name)
+                yield from public(getattr(owner, node.name), node.body)
+
+    stub = ast.parse(Path(distkv.__file__).with_name("_native.pyi").read_text())
+    found = list(public(distkv, [node for node in stub.body if getattr(node, "name", "") in distkv.__all__]))
+    assert len(found) > 100
+    for node, real in found:
+        words = (ast.get_docstring(node) or "").split()
+        # That of `Node` gets its list of settings at import.
+        assert words and real.__doc__.split()[: len(words)] == words, node.name

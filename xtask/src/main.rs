@@ -1,31 +1,43 @@
-//! Repository tasks: `cargo run -p xtask -- TASK`.
+//! `make generate`: writes the mechanical layers of the bindings. With `--check` it fails if they are out of date.
 //!
-//! `header` generates `include/distkv.h` from the C binding, and `docs/c-reference.md` from the header. `header
-//! --check` fails if the committed files are out of date.
+//! `declaration` reads `bindings/api.rs` and looks up its types in `types`. `render` fills in the templates, `stubs` adds
+//! the Python docstrings, and `header` runs cbindgen on the C binding.
 
+mod declaration;
 mod header;
 mod reference;
+mod render;
+mod source;
+mod stubs;
+mod tree;
+mod types;
 
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: cargo run -p xtask -- header [--check]";
+use tree::Tree;
+
+type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
+
+fn run() -> Result<()> {
+    let check = match std::env::args().skip(1).collect::<Vec<_>>().as_slice() {
+        [] => false,
+        [flag] if flag == "--check" => true,
+        _ => return Err("usage: cargo run -p xtask -- [--check]".into()),
+    };
+    let tree = Tree { root: Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), check };
+    let api = declaration::parse(&tree, &tree.read("bindings/api.rs")?);
+    render::emit(&tree, &api.map_err(|error| format!("bindings/api.rs: {error}"))?)?;
+    header::emit(&tree)
+}
 
 fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let done = match arguments.as_slice() {
-        ["header"] => header::write(&root),
-        ["header", "--check"] => header::check(&root),
-        _ => Err(USAGE.to_owned()),
-    };
-    match done {
+    match run() {
         Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            // Where not even this can be written, the exit code still tells.
-            drop(writeln!(std::io::stderr(), "{message}"));
+        Err(error) => {
+            // If this fails, the exit code still reports the failure.
+            drop(writeln!(std::io::stderr(), "{error:#}"));
             ExitCode::FAILURE
         }
     }

@@ -5,7 +5,7 @@
 const HEAD: &str = "\
 # C API reference
 
-Generated from `include/distkv.h` by `make header`; do not edit. See [c.md](c.md) for an introduction.
+Generated from `include/distkv.h` by `make generate`; do not edit. See [c.md](c.md) for an introduction.
 ";
 
 /// What a comment of the header is about.
@@ -58,6 +58,17 @@ pub fn render(header: &str) -> String {
     page
 }
 
+/// The names of a header's functions, sorted, one per line.
+pub fn symbols(header: &str) -> String {
+    let items = items(header);
+    let functions = items.iter().filter(|item| {
+        item.declaration.ends_with(");") && !item.declaration.starts_with("typedef")
+    });
+    let mut names: Vec<_> = functions.map(Item::name).collect();
+    names.sort_unstable();
+    names.join("\n") + "\n"
+}
+
 fn write_group<'a>(page: &mut String, group: &str, items: impl Iterator<Item = &'a Item<'a>>) {
     if group == "constants" {
         page.push_str("## constants\n\n| name | value | |\n|---|---|---|\n");
@@ -81,6 +92,7 @@ fn write_group<'a>(page: &mut String, group: &str, items: impl Iterator<Item = &
             let line = match words.as_slice() {
                 ["param", name, text @ ..] => format!("- `{name}`: {}", escape(&text.join(" "))),
                 ["return", text @ ..] => format!("- returns {}", escape(&text.join(" "))),
+                ["note", text @ ..] => format!("- {}", escape(&text.join(" "))),
                 other => escape(&other.join(" ")),
             };
             page.push_str(&format!("{line}\n"));
@@ -195,5 +207,6 @@ distkv_error *distkv_node_id(const distkv_node *node,
             assert!(page.contains(part), "no `{part}` in\n{page}");
         }
         assert!(page.find("## constants") > page.find("### distkv_node_id"));
+        assert_eq!(symbols(HEADER), "distkv_node_id\n");
     }
 }

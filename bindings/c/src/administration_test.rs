@@ -1,18 +1,21 @@
 //! Administration of a cluster of one, driven through the exports as C would.
 
-use std::ffi::{CStr, CString};
+use std::ffi::{CStr, CString, c_char};
+use std::ptr;
 
 use serde_json::Value;
 
-use super::*;
-use crate::client::{distkv_client_close, distkv_client_free};
-use crate::error::{DISTKV_CLOSED, DISTKV_INVALID_ARGUMENT, DISTKV_NOT_FOUND};
+use crate::bytes::distkv_bytes;
+use crate::calls::*;
+use crate::client::{distkv_client, distkv_client_close, distkv_client_free};
+use crate::error::{DISTKV_CLOSED, DISTKV_INVALID_ARGUMENT, DISTKV_NOT_FOUND, distkv_error};
+use crate::handles;
 use crate::node::{
     distkv_node, distkv_node_client, distkv_node_close, distkv_node_free, distkv_node_id,
     distkv_node_leave, distkv_node_open_v, distkv_node_wait_departed,
 };
 use crate::options::{
-    distkv_options_free, distkv_options_new, distkv_options_set_max_dead_fraction,
+    distkv_options, distkv_options_free, distkv_options_new, distkv_options_set_max_dead_fraction,
     distkv_options_set_moves_per_node, distkv_options_set_paused,
 };
 use crate::outcome::{ok, outcome};

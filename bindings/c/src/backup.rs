@@ -6,14 +6,13 @@ use std::ptr;
 
 use kvcore::api::{self, BackupInfo, BackupOptions, Op, RestoreOptions, Result};
 
-use crate::administration::write;
 use crate::bytes::distkv_bytes;
 use crate::client::distkv_client;
 use crate::error::distkv_error;
 use crate::future::distkv_future;
 use crate::handles::Out;
 use crate::options::{distkv_options, set};
-use crate::{bytes, guard, handles};
+use crate::{bytes, convert, guard, handles};
 
 /// Backup: the rate limit in uncompressed bytes per second; 0 for none. Default: 100 MiB. Since API version 6.
 ///
@@ -179,7 +178,7 @@ fn wait(json: *mut *mut distkv_bytes, start: Start<'_>) -> *mut distkv_error {
         let out = Out::optional(json, ptr::null_mut());
         let info = guard::wait(start)?;
         if wanted {
-            out.set(handles::give(distkv_bytes::new(write(info)?)));
+            out.set(handles::give(distkv_bytes::new(convert::json(info)?)));
         }
         Ok(())
     })
@@ -187,7 +186,7 @@ fn wait(json: *mut *mut distkv_bytes, start: Start<'_>) -> *mut distkv_error {
 
 #[inline(never)]
 fn begin(start: Start<'_>) -> *mut distkv_future {
-    distkv_future::begin(start, write)
+    distkv_future::begin(start, convert::json)
 }
 
 fn backup(

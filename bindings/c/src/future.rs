@@ -223,11 +223,8 @@ pub extern "C" fn distkv_future_get_answers(
     })
 }
 
-/// Takes the result of distkv_client_status_json_async, distkv_client_members_json_async,
-/// distkv_client_ring_json_async, distkv_client_plan_json_async, distkv_client_access_list_json_async,
-/// distkv_client_tune_async, distkv_client_scaling_json_async, distkv_client_rescale_async,
-/// distkv_client_plan_scaling_json_async, distkv_client_backup_async, distkv_client_restore_async,
-/// distkv_restore_async or distkv_verify_backup_async. Blocks until the future is complete.
+/// Takes the result of a call that returns JSON, such as distkv_client_status_json_async or
+/// distkv_client_backup_async. Blocks until the future is complete.
 ///
 /// @param json Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.

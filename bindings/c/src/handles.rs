@@ -89,6 +89,13 @@ impl<T> Out<T> {
         self.write(value);
     }
 
+    /// Like `set`, for a result that the caller would have to free. It is not made if the place is null.
+    pub(crate) fn set_with(self, make: impl FnOnce() -> T) {
+        if self.0.is_some() {
+            self.set(make());
+        }
+    }
+
     fn write(&mut self, value: T) {
         if let Some(place) = self.0 {
             // SAFETY: by contract a variable of this type, which the caller leaves alone during the

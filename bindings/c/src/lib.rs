@@ -13,6 +13,8 @@
 //! there. They are allowed `unsafe_code` for the attribute `no_mangle`, which Rust counts as unsafe;
 //! `tests/fence.rs` checks that this is all they use it for.
 //!
+//! `calls` is generated from `bindings/api.rs`.
+//!
 //! The doc comments of the exports become the header, so write them for C programmers. `macros.h` is copied into
 //! the header and holds what cannot be generated from Rust.
 #![allow(non_camel_case_types, reason = "types that C sees have the names C knows them by")]
@@ -52,8 +54,6 @@ pub mod many;
 pub mod transaction;
 
 pub mod commit;
-pub mod increment;
-pub mod prefix;
 
 pub mod ttl;
 
@@ -67,13 +67,16 @@ pub mod event;
 
 pub mod election;
 
-pub mod administration;
+#[cfg(test)]
+#[allow(unsafe_code)]
+mod administration_test;
+pub mod calls;
 
 pub mod scaling;
 
 pub mod backup;
 
-pub mod access;
+pub mod convert;
 
 pub mod future;
 

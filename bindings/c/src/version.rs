@@ -8,7 +8,9 @@ use kvcore::api::{Error, Kind, Result};
 /// The version of the ABI this header describes, incremented with every addition. The macros distkv_node_open
 /// and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
 /// of misbehaving.
-pub const DISTKV_API_VERSION: u32 = 8;
+// BEGIN GENERATED: c_version
+pub const DISTKV_API_VERSION: u32 = 9;
+// END GENERATED
 
 /// The version of the library, such as "0.1.0". The string is static; do not free it. This function will never
 /// change. Thread-safe.

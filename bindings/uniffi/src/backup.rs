@@ -6,40 +6,11 @@ use std::sync::Arc;
 use kvcore::api::{self, BackupOptions, RestoreOptions};
 
 use crate::call::{Cancel, call_unless_cancelled};
+use crate::calls::BackupInfo;
 use crate::client::ClientHandle;
 use crate::error::CallError;
 use crate::number::{given, given_if_any, time_if_any};
-use crate::record::record;
-
-record! {
-    /// A summary of a complete backup.
-    pub struct BackupInfo from api::BackupInfo {
-        /// The version of the file format.
-        pub format: i64,
-        /// The id of the source cluster, in hexadecimal.
-        pub cluster: String,
-        /// When the backup was taken, in Unix milliseconds.
-        pub created_ms: i64,
-        /// The partition count of the source cluster.
-        pub partitions: i64,
-        /// The replication factor of the source cluster.
-        pub replication_factor: i64,
-        /// An upper bound of the revisions and fencing tokens that the source cluster had issued.
-        pub revision: i64,
-        /// Whether the backup was salvaged from stopped nodes, and so may be incomplete.
-        pub salvaged: bool,
-        /// The number of keys.
-        pub keys: i64,
-        /// Bytes of keys and values, uncompressed.
-        pub bytes: i64,
-        /// The number of leased keys, locks and elections that were left out.
-        pub omitted: i64,
-        /// The number of users, without `root`.
-        pub users: i64,
-        /// The size of the backup file.
-        pub file_bytes: i64,
-    }
-}
+use crate::record::Export;
 
 #[uniffi::export]
 impl ClientHandle {
@@ -58,7 +29,7 @@ impl ClientHandle {
             options.timeout = time_if_any("timeout", timeout_ms)?;
             Ok(self.client.backup(PathBuf::from(path), options))
         };
-        Ok(call_unless_cancelled(cancel, start).await?.into())
+        Ok(call_unless_cancelled(cancel, start).await?.export())
     }
 
     /// Restores a backup file into this cluster, which must never have been written to.
@@ -76,7 +47,7 @@ impl ClientHandle {
             options.timeout = time_if_any("timeout", timeout_ms)?;
             Ok(self.client.restore(path.into(), options))
         };
-        Ok(call_unless_cancelled(cancel, start).await?.into())
+        Ok(call_unless_cancelled(cancel, start).await?.export())
     }
 }
 
@@ -97,7 +68,7 @@ pub async fn restore_directory(
         options.revision_floor = given("revision_floor", revision_floor)?;
         Ok(api::restore(PathBuf::from(path), data_dir.into(), options))
     };
-    Ok(call_unless_cancelled(cancel, start).await?.into())
+    Ok(call_unless_cancelled(cancel, start).await?.export())
 }
 
 /// Reads a backup file completely and checks it.
@@ -107,5 +78,5 @@ pub async fn verify_backup_file(
     cancel: Option<Arc<Cancel>>,
 ) -> Result<BackupInfo, CallError> {
     let start = || Ok(api::verify_backup(PathBuf::from(path), None));
-    Ok(call_unless_cancelled(cancel, start).await?.into())
+    Ok(call_unless_cancelled(cancel, start).await?.export())
 }

@@ -184,44 +184,6 @@ impl ClientHandle {
         Ok(results.into_iter().map(|changed| Changed::from(Ok(changed))).collect())
     }
 
-    /// Atomically adds to the decimal integer stored in a key; the new value.
-    #[uniffi::method(default(cancel = None))]
-    pub async fn increment(
-        &self,
-        key: Vec<u8>,
-        by: i64,
-        options: CallOptions,
-        cancel: Option<Arc<Cancel>>,
-    ) -> Result<i64, CallError> {
-        let increment = || Ok(self.client.increment(key.into(), by, options.options()?));
-        call_unless_cancelled(cancel, increment).await
-    }
-
-    /// The number of keys with a prefix.
-    #[uniffi::method(default(cancel = None))]
-    pub async fn count(
-        &self,
-        prefix: Vec<u8>,
-        options: CallOptions,
-        cancel: Option<Arc<Cancel>>,
-    ) -> Result<i64, CallError> {
-        let count = || Ok(self.client.count(prefix.into(), options.options()?));
-        Ok(number::shown(call(cancel, count).await?))
-    }
-
-    /// Deletes the keys with a prefix, not atomically; their number.
-    #[uniffi::method(default(cancel = None))]
-    pub async fn delete_prefix(
-        &self,
-        prefix: Vec<u8>,
-        allow_all: bool,
-        options: CallOptions,
-        cancel: Option<Arc<Cancel>>,
-    ) -> Result<i64, CallError> {
-        let delete = || Ok(self.client.delete_prefix(prefix.into(), allow_all, options.options()?));
-        Ok(number::shown(call_unless_cancelled(cancel, delete).await?))
-    }
-
     /// All keys of a range in order. Nothing is asked before the first page is.
     pub fn scan(&self, options: ScanOptions) -> Result<ScanHandle, CallError> {
         Ok(guard(|| self.client.scan(options.options()?).map(ScanHandle::new))?)

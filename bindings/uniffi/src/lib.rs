@@ -1,6 +1,6 @@
 //! `libdistkv_uniffi`: the native library behind the Kotlin and Swift packages.
 //!
-//! uniffi generates low-level bindings from this crate. Users call the hand-written wrappers in `kotlin/` and
+//! uniffi generates low-level bindings from this crate. Users call the wrappers in `kotlin/` and
 //! `swift/`. Conventions:
 //!
 //! - Handles wrap those of `kvcore::api`. This crate only converts arguments and results.
@@ -12,9 +12,9 @@
 //! - Nothing is named `close` or `message`, which would clash with Kotlin's own members.
 
 mod access;
-mod administration;
 mod backup;
 mod call;
+mod calls;
 mod client;
 mod direct;
 mod error;
@@ -31,7 +31,6 @@ mod record;
 mod ring;
 mod scaling;
 mod scan;
-mod status;
 mod transaction;
 mod update;
 mod watch;

@@ -4,7 +4,7 @@ use kvcore::api::{self, Logs};
 
 use crate::call::guard;
 use crate::error::CallError;
-use crate::record::{Export, record};
+use crate::record::Export;
 
 /// The severity of a record.
 #[derive(Clone, Copy, Debug, uniffi::Enum)]
@@ -41,15 +41,20 @@ impl Export<LogLevel> for api::LogLevel {
     }
 }
 
-record! {
-    /// One log record.
-    pub struct LogRecord from api::LogRecord {
-        /// Its severity.
-        pub level: LogLevel,
-        /// The logger's name, such as `distkv.audit`.
-        pub logger: String,
-        /// The message and its fields.
-        pub text: String = message,
+/// One log record.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct LogRecord {
+    /// Its severity.
+    pub level: LogLevel,
+    /// The logger's name, such as `distkv.audit`.
+    pub logger: String,
+    /// The message and its fields.
+    pub text: String,
+}
+
+impl From<api::LogRecord> for LogRecord {
+    fn from(record: api::LogRecord) -> Self {
+        LogRecord { level: record.level.export(), logger: record.logger, text: record.message }
     }
 }
 

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use kvcore::api::Node;
 
 use crate::call::{Cancel, call, guard};
+use crate::calls::Status;
 use crate::client::ClientHandle;
 use crate::error::CallError;
 use crate::options::NodeOptions;
-use crate::status::Status;
+use crate::record::Export;
 
 /// A node: it holds replicas, votes, and serves anyone. It runs until it is shut down, or until it and the
 /// clients made from it are gone. Usable from any thread.
@@ -61,7 +62,7 @@ impl NodeHandle {
     /// What the node knows of itself and its cluster.
     #[uniffi::method(default(cancel = None))]
     pub async fn status(&self, cancel: Option<Arc<Cancel>>) -> Result<Status, CallError> {
-        Ok(call(cancel, || Ok(self.0.status())).await?.into())
+        Ok(call(cancel, || Ok(self.0.status())).await?.export())
     }
 
     /// Has the node leave its cluster: what it holds goes to others, then it is removed. Ends when it is a member no

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use kvcore::api::{self, Error, Kind, Result, SettingScope, Settings};
 
-use crate::number::{given, given_if_any, time};
+use crate::number::{given_if_any, time};
 
 /// How a node is started.
 #[derive(Clone, Debug, uniffi::Record)]
@@ -310,20 +310,4 @@ impl ScanOptions {
             prefer: self.prefer.map(Into::into).unwrap_or_default(),
         })
     }
-}
-
-/// The id of a node, of its 16 hexadecimal digits.
-///
-/// # Errors
-/// `InvalidArgument` if it is not hexadecimal.
-pub(crate) fn node_id(text: &str) -> Result<api::NodeId> {
-    text.parse()
-}
-
-/// The number of a partition, counted from 0.
-///
-/// # Errors
-/// `InvalidArgument` for one that there cannot be.
-pub(crate) fn partition_id(number: i64) -> Result<api::PartitionId> {
-    given("partition", number).map(api::PartitionId)
 }

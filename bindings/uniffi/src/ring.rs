@@ -1,110 +1,9 @@
-//! Records for replica placement, rebalance plans and tuning.
+//! The records for rebalancing that are not generated.
 
 use kvcore::api;
 
 use crate::number::{given_if_any, part, shown, thousandths, time};
-use crate::record::record;
-
-record! {
-    /// Who holds and leads how much, and what is on its way, as the node that answers sees it.
-    pub struct Ring from api::RingStatus {
-        /// The version of the placement.
-        pub epoch: i64,
-        /// Partitions of the cluster.
-        pub partitions: i64,
-        /// The current replication factor.
-        pub replication_factor: i64,
-        /// The members, by their ids.
-        pub nodes: Vec<NodeLoad>,
-        /// The moves under way, by partition.
-        pub moves: Vec<Move>,
-        /// How eagerly replicas move.
-        pub tuning: Tuning,
-    }
-}
-
-record! {
-    /// One member, and what it holds.
-    pub struct NodeLoad from api::NodeLoad {
-        /// Its id.
-        pub id: String,
-        /// What it is dialled at.
-        pub address: String,
-        /// `up`, `leaving`, `down` while the node that answers has no link to it, or `dead` once its replicas are being
-        /// made anew on others.
-        pub state: String,
-        /// Its share against others.
-        pub weight: f64,
-        /// Its failure zone, if it has one.
-        pub zone: Option<String>,
-        /// Replicas placed on it.
-        pub replicas: i64,
-        /// Partitions that it leads just now; for one that cannot be reached, that prefer it.
-        pub leaders: i64,
-        /// About how many bytes of state it holds on disk; 0 if it cannot be reached.
-        pub bytes: i64,
-        /// Replicas that it would hold if all was as it should be with the members there are.
-        pub target: i64,
-    }
-}
-
-record! {
-    /// A replica on its way.
-    pub struct Move from api::MoveStatus {
-        /// Of which partition.
-        pub partition: i64,
-        /// The node that gives one up; None if the partition gains one.
-        pub from_node: Option<String> = from,
-        /// The node that gets one; None if the partition loses one.
-        pub to_node: Option<String> = to,
-        /// About how many bytes the partition has; 0 if its leader is not known.
-        pub bytes: i64,
-        /// What of that has been sent as a snapshot. It may never be any, where the log is enough.
-        pub sent: i64,
-    }
-}
-
-record! {
-    /// What is to move, and about how long that takes.
-    pub struct Plan from api::Plan {
-        /// The version of the placement it is made from.
-        pub epoch: i64,
-        /// The moves, in the order in which they would begin. Those under way are not among them.
-        pub moves: Vec<PlannedMove>,
-        /// What all of them would send.
-        pub bytes: i64,
-        /// About how many seconds that takes at the rate and with as many at once as the cluster is tuned to.
-        pub seconds: f64,
-        /// What each node holds now and would hold then, newcomers included, by their ids.
-        pub nodes: Vec<PlannedLoad>,
-    }
-}
-
-record! {
-    /// One move to come.
-    pub struct PlannedMove from api::PlannedMove {
-        /// Of which partition.
-        pub partition: i64,
-        /// The node that gives a replica up; None if the partition gains one.
-        pub from_node: Option<String> = from,
-        /// The node that gets one, `new-1` for the first newcomer; None if the partition loses one.
-        pub to_node: Option<String> = to,
-        /// About how many bytes it would get.
-        pub bytes: i64,
-    }
-}
-
-record! {
-    /// What one node holds, and would hold.
-    pub struct PlannedLoad from api::PlannedLoad {
-        /// The node, `new-1` for the first newcomer.
-        pub id: String,
-        /// Replicas now, those on their way counted as there.
-        pub now: i64,
-        /// Replicas then.
-        pub then: i64,
-    }
-}
+use crate::record::Export;
 
 /// A node that is not there yet, to ask what would move if it came.
 #[derive(Clone, Debug, uniffi::Record)]
@@ -139,14 +38,14 @@ pub struct Tuning {
     pub max_dead_fraction: f64,
 }
 
-impl From<api::Tuning> for Tuning {
-    fn from(tuning: api::Tuning) -> Tuning {
+impl Export<Tuning> for api::Tuning {
+    fn export(self) -> Tuning {
         Tuning {
-            moves_per_node: shown(tuning.moves_per_node),
-            move_rate: shown(tuning.move_rate),
-            paused: tuning.paused,
-            dead_node_timeout_ms: shown(tuning.dead_node_timeout_ms),
-            max_dead_fraction: part(tuning.max_dead_milli),
+            moves_per_node: shown(self.moves_per_node),
+            move_rate: shown(self.move_rate),
+            paused: self.paused,
+            dead_node_timeout_ms: shown(self.dead_node_timeout_ms),
+            max_dead_fraction: part(self.max_dead_milli),
         }
     }
 }

@@ -179,13 +179,11 @@ async def of_client(face: Face, client: Any, verb: str, given: dict[str, Any], h
             except Raised as error:
                 raised = error is body.error
             return SimpleNamespace(attempts=body.attempts, raised=raised, reads=body.reads)
-        case "increment" | "count" | "delete_prefix" | "set_ttl":
-            return await face.do(getattr(client, verb), **options)
-        case "plan":
+        case "plan" | "plan_scaling":
             newcomers = [distkv.Newcomer(**newcomer) for newcomer in options.pop("with", [])]
             leavers = options.pop("without", [])
-            return await face.do(client.plan, with_nodes=newcomers, without_nodes=leavers, **options)
-        case "put" | "delete" | "batch" | "status" | "members" | "ring" | "leave" | "remove" | "transfer" | "tune" | "close":
+            return await face.do(getattr(client, verb), with_nodes=newcomers, without_nodes=leavers, **options)
+        case _ if hasattr(client, verb):
             return await face.do(getattr(client, verb), **options)
     raise TypeError(f"a client has no verb `{verb}`")
 

@@ -1,4 +1,4 @@
-//! The script operations `commit`, `transact` and `increment`.
+//! The script operations `commit` and `transact`.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -24,11 +24,6 @@ pub enum Atomic {
     },
     Transact {
         body: Vec<Tagged<Action>>,
-        timeout_ms: Option<u64>,
-    },
-    Increment {
-        key: Data,
-        by: Option<i64>,
         timeout_ms: Option<u64>,
     },
 }
@@ -143,9 +138,6 @@ impl Atomic {
             Atomic::Transact { body, timeout_ms } => {
                 let (client, handles) = (client.clone(), handles.clone());
                 Call::blocking(move || transact(&client, &handles, &body, within(timeout_ms)))
-            }
-            Atomic::Increment { key, by, timeout_ms } => {
-                Call::of(client.increment(key.0, by.unwrap_or(1), within(timeout_ms)), value)
             }
         })
     }

@@ -5,6 +5,7 @@
 mod atomic;
 mod call;
 mod coordination;
+mod declared;
 mod script;
 mod settings;
 mod stage;

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use crate::atomic::Atomic;
 use crate::call::{Call, Outcome};
 use crate::coordination::{Coordination, Handles};
+use crate::declared::{self, Declared};
 use crate::script::{Failure, Mode, Place, Script, Step};
 use crate::value::{Saved, compare, resolve};
 use crate::verb::{OfClient, OfNeither, OfNode, client_of, refused};
@@ -130,7 +131,7 @@ impl Stage {
                 let verb: OfNeither = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin())
             }
-            "commit" | "transact" | "increment" => {
+            "commit" | "transact" => {
                 let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
                 let verb: Atomic = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))
@@ -151,6 +152,11 @@ impl Stage {
                 (Some(node), _) => {
                     let (verb, node): (OfNode, _) = (verb(&step.call, arguments)?, node.clone());
                     self.place(step, move || verb.begin(&node, mode))
+                }
+                (None, Some(client)) if declared::NAMES.contains(&step.call.as_str()) => {
+                    let (verb, client): (Declared, _) =
+                        (verb(&step.call, arguments)?, client.clone());
+                    self.place(step, move || verb.begin(&client).unwrap_or_else(refused))
                 }
                 (None, Some(client)) => {
                     let (verb, client): (OfClient, _) =

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 pub type Saved = BTreeMap<String, Value>;
 
 /// Bytes in any of the forms that a script may give them.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(try_from = "Form")]
 pub struct Data(pub Bytes);
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvcore::api::{
-    self, CallOptions, Changed, Client, ClientOptions, Consistency, Entry, Newcomer, Node,
-    PartitionId, Prefer, Retune, ScanOptions,
+    self, CallOptions, Changed, Client, ClientOptions, Consistency, Entry, Newcomer, Node, Prefer,
+    Rescale, ScanOptions,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -62,53 +62,6 @@ pub enum OfClient {
     Update {
         key: Data,
         append: Option<Data>,
-        timeout_ms: Option<u64>,
-    },
-    Count {
-        prefix: Option<Data>,
-        #[serde(default)]
-        consistency: Fresh,
-        #[serde(default)]
-        prefer: Who,
-        timeout_ms: Option<u64>,
-    },
-    DeletePrefix {
-        prefix: Data,
-        #[serde(default)]
-        allow_all: bool,
-        timeout_ms: Option<u64>,
-    },
-    Status {},
-    Members {},
-    Ring {},
-    Plan {
-        #[serde(default)]
-        with: Vec<NewNode>,
-        #[serde(default)]
-        without: Vec<String>,
-        timeout_ms: Option<u64>,
-    },
-    Leave {
-        node: String,
-        timeout_ms: Option<u64>,
-    },
-    Remove {
-        node: String,
-        #[serde(default)]
-        force: bool,
-        timeout_ms: Option<u64>,
-    },
-    Transfer {
-        partition: u16,
-        node: String,
-        timeout_ms: Option<u64>,
-    },
-    Tune {
-        moves_per_node: Option<u32>,
-        move_rate: Option<u64>,
-        paused: Option<bool>,
-        dead_node_timeout_ms: Option<u64>,
-        max_dead_fraction: Option<f64>,
         timeout_ms: Option<u64>,
     },
     Close {},
@@ -240,57 +193,6 @@ impl OfClient {
                 };
                 Call::of(client.update(key.0, change, within(timeout_ms)), value)
             }
-            OfClient::Count { prefix, consistency, prefer, timeout_ms } => {
-                let prefix = prefix.map(|prefix| prefix.0).unwrap_or_default();
-                Call::of(client.count(prefix, reading(consistency, prefer, timeout_ms)), value)
-            }
-            OfClient::DeletePrefix { prefix, allow_all, timeout_ms } => {
-                Call::of(client.delete_prefix(prefix.0, allow_all, within(timeout_ms)), value)
-            }
-            OfClient::Status {} => Call::of(client.status(), value),
-            OfClient::Members {} => Call::of(client.members(), value),
-            OfClient::Ring {} => Call::of(client.ring(), value),
-            OfClient::Plan { with, without, timeout_ms } => {
-                let with = with.into_iter().map(Into::into).collect();
-                match without.iter().map(|node| node.parse()).collect() {
-                    Ok(without) => Call::of(client.plan(with, without, within(timeout_ms)), value),
-                    Err(error) => refused(error),
-                }
-            }
-            OfClient::Leave { node, timeout_ms } => match node.parse() {
-                Ok(node) => Call::of(client.leave(node, within(timeout_ms)), value),
-                Err(error) => refused(error),
-            },
-            OfClient::Remove { node, force, timeout_ms } => match node.parse() {
-                Ok(node) => Call::of(client.remove(node, force, within(timeout_ms)), value),
-                Err(error) => refused(error),
-            },
-            OfClient::Transfer { partition, node, timeout_ms } => match node.parse() {
-                Ok(node) => {
-                    let partition = PartitionId(partition);
-                    Call::of(client.transfer(partition, node, within(timeout_ms)), value)
-                }
-                Err(error) => refused(error),
-            },
-            OfClient::Tune {
-                moves_per_node,
-                move_rate,
-                paused,
-                dead_node_timeout_ms,
-                max_dead_fraction,
-                timeout_ms,
-            } => {
-                let milli = |fraction: f64| (fraction * 1000.0).round() as u32;
-                let max_dead_milli = max_dead_fraction.map(milli);
-                let change = Retune {
-                    moves_per_node,
-                    move_rate,
-                    paused,
-                    dead_node_timeout_ms,
-                    max_dead_milli,
-                };
-                Call::of(client.tune(change, within(timeout_ms)), value)
-            }
             OfClient::Close {} => {
                 let client = client.clone();
                 Call::blocking(move || {
@@ -359,7 +261,19 @@ pub fn within(timeout_ms: Option<u64>) -> CallOptions {
     CallOptions { timeout: timeout_ms.map(Duration::from_millis), ..CallOptions::default() }
 }
 
-fn reading(fresh: Fresh, who: Who, timeout_ms: Option<u64>) -> CallOptions {
+/// A fraction in thousandths.
+pub fn milli(fraction: f64) -> u32 {
+    (fraction * 1000.0).round() as u32
+}
+
+pub fn rescale(factor: Option<u8>, auto_split: Option<bool>, split_size: Option<u64>) -> Rescale {
+    let mut change = Rescale::default();
+    (change.replication_factor, change.auto_split, change.split_size) =
+        (factor, auto_split, split_size);
+    change
+}
+
+pub fn reading(fresh: Fresh, who: Who, timeout_ms: Option<u64>) -> CallOptions {
     let consistency = match fresh {
         Fresh::Linearizable => Consistency::Linearizable,
         Fresh::Lease => Consistency::Lease,

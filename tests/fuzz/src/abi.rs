@@ -7,10 +7,10 @@ use std::ffi::c_int;
 use std::ptr;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
-use distkv_abi::administration::*;
 use distkv_abi::answers::*;
 use distkv_abi::bootstrap_options::*;
 use distkv_abi::bytes::*;
+use distkv_abi::calls::*;
 use distkv_abi::client::*;
 use distkv_abi::error::*;
 use distkv_abi::future::*;

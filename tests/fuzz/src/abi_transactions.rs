@@ -2,9 +2,8 @@
 
 use std::ptr;
 
+use distkv_abi::calls::*;
 use distkv_abi::commit::*;
-use distkv_abi::increment::*;
-use distkv_abi::prefix::*;
 use distkv_abi::transaction::*;
 
 use super::{Handles, code, keep, pick};

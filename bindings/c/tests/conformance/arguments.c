@@ -1,5 +1,6 @@
 /* The arguments of a call, and the options that most of them become. */
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -102,6 +103,8 @@ static const struct {
     {.name = "election_timeout_ms", .u32 = distkv_options_set_election_timeout_ms},
     {.name = "moves_per_node", .u32 = distkv_options_set_moves_per_node},
     {.name = "move_rate", .u64 = distkv_options_set_move_rate},
+    {.name = "auto_split", .flag = distkv_options_set_auto_split},
+    {.name = "split_size", .u64 = distkv_options_set_split_size},
     {.name = "paused", .flag = distkv_options_set_paused},
     {.name = "dead_node_timeout_ms", .u64 = distkv_options_set_dead_node_timeout_ms},
     {.name = "max_dead_fraction", .fraction = distkv_options_set_max_dead_fraction},
@@ -143,6 +146,48 @@ static int choice(struct call *call, const char *name, const char *const words[]
     }
     impossible(call, "there is no such choice:", chosen);
     return 0;
+}
+
+int64_t integer_or(struct call *call, const char *name, int64_t otherwise)
+{
+    const cJSON *value = argument(call, name);
+    return value != NULL ? (int64_t)value->valuedouble : otherwise;
+}
+
+int permission_of(struct call *call, const char *name)
+{
+    static const char *const permissions[] = {
+        "", [DISTKV_ACCESS_READ] = "read", [DISTKV_ACCESS_WRITE] = "write", [DISTKV_ACCESS_READWRITE] = "readwrite",
+    };
+    return choice(call, name, permissions, 4);
+}
+
+const char *node_list(struct call *call, const char *name)
+{
+    const cJSON *nodes = argument(call, name), *one;
+    char list[512] = "";
+    cJSON_ArrayForEach(one, nodes) {
+        const cJSON *weight = cJSON_GetObjectItem(one, "weight");
+        const char *zone = cJSON_GetStringValue(cJSON_GetObjectItem(one, "zone"));
+        size_t len = strlen(list);
+        if (cJSON_IsString(one)) {
+            snprintf(list + len, sizeof list - len, "%s%s", len ? "," : "", one->valuestring);
+        } else {
+            snprintf(list + len, sizeof list - len, "%s%g%s%s", len ? "," : "",
+                     weight ? weight->valuedouble : 1, zone ? ":" : "", zone ? zone : "");
+        }
+    }
+    cJSON *kept = cJSON_CreateString(list);
+    cJSON_AddItemToArray(call->used, kept);
+    return cJSON_GetStringValue(kept);
+}
+
+void set_target_replication_factor(struct call *call)
+{
+    const cJSON *factor = argument(call, "replication_factor");
+    if (factor != NULL) {
+        call->error = distkv_options_set_target_replication_factor(call->options, (uint32_t)number(call, factor));
+    }
 }
 
 bool ready(struct call *call)

@@ -5,15 +5,7 @@
 
 #include "runner.h"
 
-enum target { CLIENT, NODE, NEITHER };
-
-static const struct verb {
-    const char *name;
-    enum target target;
-    void (*make)(struct call *call);
-    /* Whether the runner uses a form that returns at once. Otherwise a thread stands in for it. */
-    bool has_future;
-} verbs[] = {
+static const struct verb verbs[] = {
     {"put", CLIENT, put, true},
     {"get", CLIENT, get, true},
     {"delete", CLIENT, delete, true},
@@ -24,9 +16,6 @@ static const struct verb {
     {"update", CLIENT, update, false},
     {"transact", CLIENT, transact, false},
     {"commit", CLIENT, commit, true},
-    {"increment", CLIENT, increment, true},
-    {"count", CLIENT, count_keys, true},
-    {"delete_prefix", CLIENT, delete_prefix, true},
     {"ttl", CLIENT, read_ttl, false},
     {"set_ttl", CLIENT, set_ttl, false},
     {"lease", CLIENT, create_lease, false},
@@ -42,14 +31,6 @@ static const struct verb {
     {"observe", CLIENT, open_watch, false},
     {"events", CLIENT, take_events, false},
     {"unwatch", CLIENT, unwatch, false},
-    {"status", CLIENT, status, true},
-    {"members", CLIENT, members, true},
-    {"ring", CLIENT, ring, true},
-    {"plan", CLIENT, plan, true},
-    {"tune", CLIENT, tune, true},
-    {"leave", CLIENT, leave, true},
-    {"remove", CLIENT, remove_member, true},
-    {"transfer", CLIENT, transfer, true},
     {"close", CLIENT, close_client, false},
     {"id", NODE, node_id, false},
     {"cluster", NODE, node_cluster, false},
@@ -69,6 +50,11 @@ static const struct verb *verb_of(struct call *call)
     for (size_t i = 0; i < sizeof verbs / sizeof *verbs; i++) {
         if (verbs[i].target == target && strcmp(verbs[i].name, call->verb) == 0) {
             return &verbs[i];
+        }
+    }
+    for (const struct verb *verb = declared_verbs; verb->name != NULL; verb++) {
+        if (verb->target == target && strcmp(verb->name, call->verb) == 0) {
+            return verb;
         }
     }
     impossible(call, "there is nothing here that can do", call->verb);

@@ -8,7 +8,9 @@
  *   transact.c    the `transact` operation
  *   coordination.c  the operations for TTLs, leases, locks, elections and watches
  *   handles.c     the watches, leases and locks of a script, by name
- *   cluster.c     the verbs for clusters, nodes and clients
+ *   cluster.c     the verbs for nodes and clients
+ *   declared.c    the calls of bindings/api.rs, generated
+ *   results.c     their results
  *   arguments.c   the arguments of a call, and the options that most of them become
  *   value.c       values of a script, and whether a result is what was expected
  */
@@ -90,6 +92,30 @@ void leave_to(struct call *call, distkv_future *future, void (*take)(struct call
 /* Frees it, with what it came to, but for what it opened. */
 void free_call(struct call *call);
 
+enum target { CLIENT, NODE, NEITHER };
+
+struct verb {
+    const char *name;
+    enum target target;
+    void (*make)(struct call *call);
+    /* Whether the runner uses a form that returns at once. Otherwise a thread stands in for it. */
+    bool has_future;
+};
+
+/* declared.c. The last one has no name. */
+extern const struct verb declared_verbs[];
+
+/* results.c. `keep_` stores the output of a blocking call, and `take_` the result of a future. */
+void take_nothing(struct call *call);
+void keep_integer(struct call *call, int64_t result);
+void take_integer(struct call *call);
+void keep_count(struct call *call, uint64_t result);
+void take_count(struct call *call);
+void keep_text(struct call *call, distkv_bytes *result);
+void take_text(struct call *call);
+void keep_json(struct call *call, distkv_bytes *result);
+void take_json(struct call *call);
+
 /* arguments.c. What they give lives as long as the call. */
 
 void impossible(struct call *call, const char *what, const char *name);
@@ -100,6 +126,12 @@ uint64_t number(struct call *call, const cJSON *value);
 /* Bytes in any of the forms that a script has for them. */
 distkv_slice bytes(struct call *call, const char *name);
 distkv_slice slice(struct call *call, const cJSON *value);
+int64_t integer_or(struct call *call, const char *name, int64_t otherwise);
+int permission_of(struct call *call, const char *name);
+/* Node ids or new nodes, separated by commas. */
+const char *node_list(struct call *call, const char *name);
+/* Takes `replication_factor` as that of a running cluster. */
+void set_target_replication_factor(struct call *call);
 /* Makes options of all arguments that are left. Whether the call can be made. */
 bool ready(struct call *call);
 
@@ -113,9 +145,6 @@ void send_batch(struct call *call);
 void scan(struct call *call);
 void update(struct call *call);
 void commit(struct call *call);
-void increment(struct call *call);
-void count_keys(struct call *call);
-void delete_prefix(struct call *call);
 /* The bytes of each element of a list; or, unless `place` is negative, of that element of each. Free with free(). */
 distkv_slice *slices(struct call *call, const cJSON *list, int place);
 /* A scanned key, or the key and its value, as scripts expect them. */
@@ -163,14 +192,6 @@ void take_events(struct call *call);
 void unwatch(struct call *call);
 
 /* cluster.c: each makes the call, or begins it. */
-void status(struct call *call);
-void members(struct call *call);
-void ring(struct call *call);
-void plan(struct call *call);
-void tune(struct call *call);
-void leave(struct call *call);
-void remove_member(struct call *call);
-void transfer(struct call *call);
 void close_client(struct call *call);
 void node_id(struct call *call);
 void node_cluster(struct call *call);

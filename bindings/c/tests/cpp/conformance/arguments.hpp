@@ -39,11 +39,29 @@ public:
         read(name, value);
         return value;
     }
+    template <class T>
+    T value_or(const char *name, T value)
+    {
+        read(name, value);
+        return value;
+    }
     // A list as it is; an empty one if there is none.
     json take(const char *name)
     {
         json list = left_.value(name, json::array());
         left_.erase(name);
+        return list;
+    }
+
+    // Node ids or new nodes, separated by commas.
+    std::string node_list(const char *name)
+    {
+        std::string list;
+        for (const json &one : take(name)) {
+            list += list.empty() ? "" : ",";
+            list += one.is_string() ? one.get<std::string>() : one.value("weight", json(1)).dump();
+            list += one.contains("zone") ? ":" + one["zone"].get<std::string>() : "";
+        }
         return list;
     }
 
@@ -73,6 +91,26 @@ public:
         distkv::write_options options;
         read("if_revision", options.if_revision);
         read("if_absent", options.if_absent);
+        options.timeout = timeout();
+        return options;
+    }
+    distkv::tuning tuning()
+    {
+        distkv::tuning options;
+        read("moves_per_node", options.moves_per_node);
+        read("move_rate", options.move_rate);
+        read("paused", options.paused);
+        read("dead_node_timeout_ms", options.dead_node_timeout);
+        read("max_dead_fraction", options.max_dead_fraction);
+        options.timeout = timeout();
+        return options;
+    }
+    distkv::scaling_options scaling()
+    {
+        distkv::scaling_options options;
+        read("replication_factor", options.replication_factor);
+        read("auto_split", options.auto_split);
+        read("split_size", options.split_size);
         options.timeout = timeout();
         return options;
     }
@@ -135,6 +173,12 @@ private:
     {
         to = meant<distkv::prefer>(from,
                                    {{"leader", distkv::prefer::leader}, {"nearest", distkv::prefer::nearest}});
+    }
+    static void convert(const json &from, distkv::permission &to)
+    {
+        to = meant<distkv::permission>(from, {{"read", distkv::permission::read},
+                                              {"write", distkv::permission::write},
+                                              {"readwrite", distkv::permission::readwrite}});
     }
     template <class T>
     static T meant(const json &word, const std::map<std::string, T> &words)

@@ -64,6 +64,9 @@ private:
             if (const auto operation = coordination::find(verb_); operation && on_.client) {
                 return only([this, operation] { return (coordination(*on_.client, handles_, with_).*operation)(); });
             }
+            if (on_.client && declared(*on_.client)) {
+                return;
+            }
             const verbs &known = on_.client ? client_verbs() : on_.node ? node_verbs() : other_verbs();
             const auto verb = known.find(verb_);
             if (verb == known.end()) {
@@ -257,99 +260,207 @@ private:
                    return all;
                });
     }
-    void increment()
+
+    // Makes a call of bindings/api.rs, if this is one.
+    bool declared(const distkv::client &db)
     {
-        const auto key = with_.argument<std::string>("key");
-        std::int64_t by = 1;
-        with_.read("by", by);
-        const auto options = with_.timeout();
-        either([&] { return on_.client->increment(key, by, options); },
-               [&] { return on_.client->increment_async(key, by, options); }, same<std::int64_t>);
-    }
-    void count()
-    {
-        std::string prefix;
-        with_.read("prefix", prefix);
-        const auto options = with_.reading();
-        either([&] { return on_.client->count(prefix, options); },
-               [&] { return on_.client->count_async(prefix, options); }, same<std::uint64_t>);
-    }
-    void erase_prefix()
-    {
-        const auto prefix = with_.argument<std::string>("prefix");
-        bool allow_all = false;
-        with_.read("allow_all", allow_all);
-        const auto options = with_.timeout();
-        either([&] { return on_.client->erase_prefix(prefix, allow_all, options); },
-               [&] { return on_.client->erase_prefix_async(prefix, allow_all, options); }, same<std::uint64_t>);
+        // BEGIN GENERATED: cpp_test
+        if (verb_ == "increment") {
+            const auto key = with_.argument<std::string>("key");
+            const auto by = with_.value_or<std::int64_t>("by", 1);
+            const auto options = with_.timeout();
+            either([&] { return db.increment(key, by, options); },
+                   [&] { return db.increment_async(key, by, options); }, same<std::int64_t>);
+            return true;
+        }
+        if (verb_ == "count") {
+            const auto prefix = with_.value_or("prefix", std::string());
+            const auto options = with_.reading();
+            either([&] { return db.count(prefix, options); },
+                   [&] { return db.count_async(prefix, options); }, same<std::uint64_t>);
+            return true;
+        }
+        if (verb_ == "delete_prefix") {
+            const auto prefix = with_.argument<std::string>("prefix");
+            const bool allow_all = with_.value_or("allow_all", false);
+            const auto options = with_.timeout();
+            either([&] { return db.erase_prefix(prefix, allow_all, options); },
+                   [&] { return db.erase_prefix_async(prefix, allow_all, options); }, same<std::uint64_t>);
+            return true;
+        }
+        if (verb_ == "status") {
+            with_.all_read();
+            either([&] { return db.status_json(); },
+                   [&] { return db.status_json_async(); }, report);
+            return true;
+        }
+        if (verb_ == "members") {
+            with_.all_read();
+            either([&] { return db.members_json(); },
+                   [&] { return db.members_json_async(); }, report);
+            return true;
+        }
+        if (verb_ == "ring") {
+            with_.all_read();
+            either([&] { return db.ring_json(); },
+                   [&] { return db.ring_json_async(); }, report);
+            return true;
+        }
+        if (verb_ == "plan") {
+            const auto with = with_.node_list("with");
+            const auto without = with_.node_list("without");
+            const auto options = with_.timeout();
+            either([&] { return db.plan_json(with, without, options); },
+                   [&] { return db.plan_json_async(with, without, options); }, report);
+            return true;
+        }
+        if (verb_ == "leave") {
+            const auto node = with_.argument<std::string>("node");
+            const auto options = with_.timeout();
+            either([&] { return db.leave(node, options); },
+                   [&] { return db.leave_async(node, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "remove") {
+            const auto node = with_.argument<std::string>("node");
+            const bool force = with_.value_or("force", false);
+            const auto options = with_.timeout();
+            either([&] { return db.remove(node, force, options); },
+                   [&] { return db.remove_async(node, force, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "transfer") {
+            const auto partition = with_.argument<std::uint32_t>("partition");
+            const auto node = with_.argument<std::string>("node");
+            const auto options = with_.timeout();
+            either([&] { return db.transfer(partition, node, options); },
+                   [&] { return db.transfer_async(partition, node, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "tune") {
+            const auto options = with_.tuning();
+            either([&] { return db.tune(options); },
+                   [&] { return db.tune_async(options); }, report);
+            return true;
+        }
+        if (verb_ == "finalize_upgrade") {
+            const auto options = with_.timeout();
+            either([&] { return db.finalize_upgrade(options); },
+                   [&] { return db.finalize_upgrade_async(options); }, nothing);
+            return true;
+        }
+        if (verb_ == "scaling") {
+            const auto options = with_.timeout();
+            either([&] { return db.scaling_json(options); },
+                   [&] { return db.scaling_json_async(options); }, report);
+            return true;
+        }
+        if (verb_ == "rescale") {
+            const auto options = with_.scaling();
+            either([&] { return db.rescale(options); },
+                   [&] { return db.rescale_async(options); }, report);
+            return true;
+        }
+        if (verb_ == "split") {
+            const auto partition = with_.argument<std::uint32_t>("partition");
+            const auto options = with_.timeout();
+            either([&] { return db.split(partition, options); },
+                   [&] { return db.split_async(partition, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "plan_scaling") {
+            const auto with = with_.node_list("with");
+            const auto without = with_.node_list("without");
+            const auto options = with_.scaling();
+            either([&] { return db.plan_scaling_json(with, without, options); },
+                   [&] { return db.plan_scaling_json_async(with, without, options); }, report);
+            return true;
+        }
+        if (verb_ == "add_user") {
+            const auto user = with_.argument<std::string>("user");
+            const auto options = with_.timeout();
+            either([&] { return db.add_user(user, options); },
+                   [&] { return db.add_user_async(user, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "remove_user") {
+            const auto user = with_.argument<std::string>("user");
+            const auto options = with_.timeout();
+            either([&] { return db.remove_user(user, options); },
+                   [&] { return db.remove_user_async(user, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "add_role") {
+            const auto role = with_.argument<std::string>("role");
+            const auto options = with_.timeout();
+            either([&] { return db.add_role(role, options); },
+                   [&] { return db.add_role_async(role, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "remove_role") {
+            const auto role = with_.argument<std::string>("role");
+            const auto options = with_.timeout();
+            either([&] { return db.remove_role(role, options); },
+                   [&] { return db.remove_role_async(role, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "grant_role") {
+            const auto user = with_.argument<std::string>("user");
+            const auto role = with_.argument<std::string>("role");
+            const auto options = with_.timeout();
+            either([&] { return db.grant_role(user, role, options); },
+                   [&] { return db.grant_role_async(user, role, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "revoke_role") {
+            const auto user = with_.argument<std::string>("user");
+            const auto role = with_.argument<std::string>("role");
+            const auto options = with_.timeout();
+            either([&] { return db.revoke_role(user, role, options); },
+                   [&] { return db.revoke_role_async(user, role, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "grant_prefix") {
+            const auto role = with_.argument<std::string>("role");
+            const auto prefix = with_.argument<std::string>("prefix");
+            const auto permission = with_.argument<distkv::permission>("permission");
+            const auto options = with_.timeout();
+            either([&] { return db.grant_prefix(role, prefix, permission, options); },
+                   [&] { return db.grant_prefix_async(role, prefix, permission, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "revoke_prefix") {
+            const auto role = with_.argument<std::string>("role");
+            const auto prefix = with_.argument<std::string>("prefix");
+            const auto options = with_.timeout();
+            either([&] { return db.revoke_prefix(role, prefix, options); },
+                   [&] { return db.revoke_prefix_async(role, prefix, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "create_token") {
+            const auto user = with_.argument<std::string>("user");
+            const auto options = with_.timeout();
+            either([&] { return db.create_token(user, options); },
+                   [&] { return db.create_token_async(user, options); }, same<std::string>);
+            return true;
+        }
+        if (verb_ == "revoke_token") {
+            const auto id = with_.argument<std::string>("id");
+            const auto options = with_.timeout();
+            either([&] { return db.revoke_token(id, options); },
+                   [&] { return db.revoke_token_async(id, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "access_list") {
+            const auto options = with_.timeout();
+            either([&] { return db.access_list_json(options); },
+                   [&] { return db.access_list_json_async(options); }, report);
+            return true;
+        }
+        // END GENERATED
+        return false;
     }
 
-    // The verbs for clusters.
-
-    void status()
-    {
-        with_.all_read();
-        either([&] { return on_.client->status_json(); }, [&] { return on_.client->status_json_async(); }, report);
-    }
-    void members()
-    {
-        with_.all_read();
-        either([&] { return on_.client->members_json(); }, [&] { return on_.client->members_json_async(); }, report);
-    }
-    void ring()
-    {
-        with_.all_read();
-        either([&] { return on_.client->ring_json(); }, [&] { return on_.client->ring_json_async(); }, report);
-    }
-    void plan()
-    {
-        std::string with, without;
-        for (const json &one : with_.take("with")) {
-            with += (with.empty() ? "" : ",") + one.value("weight", json(1)).dump();
-            with += one.contains("zone") ? ":" + one["zone"].get<std::string>() : "";
-        }
-        for (const std::string one : with_.take("without")) {
-            without += (without.empty() ? "" : ",") + one;
-        }
-        const auto options = with_.timeout();
-        either([&] { return on_.client->plan_json(with, without, options); },
-               [&] { return on_.client->plan_json_async(with, without, options); }, report);
-    }
-    void tune()
-    {
-        distkv::tuning tuning;
-        with_.read("moves_per_node", tuning.moves_per_node);
-        with_.read("move_rate", tuning.move_rate);
-        with_.read("paused", tuning.paused);
-        with_.read("dead_node_timeout_ms", tuning.dead_node_timeout);
-        with_.read("max_dead_fraction", tuning.max_dead_fraction);
-        tuning.timeout = with_.timeout();
-        either([&] { return on_.client->tune(tuning); }, [&] { return on_.client->tune_async(tuning); }, report);
-    }
-    void leave()
-    {
-        const auto node = with_.argument<std::string>("node");
-        const auto options = with_.timeout();
-        either([&] { return on_.client->leave(node, options); }, [&] { return on_.client->leave_async(node, options); },
-               nothing);
-    }
-    void remove()
-    {
-        const auto node = with_.argument<std::string>("node");
-        bool force = false;
-        with_.read("force", force);
-        const auto options = with_.timeout();
-        either([&] { return on_.client->remove(node, force, options); },
-               [&] { return on_.client->remove_async(node, force, options); }, nothing);
-    }
-    void transfer()
-    {
-        const auto node = with_.argument<std::string>("node");
-        const auto partition = with_.argument<std::uint32_t>("partition");
-        const auto options = with_.timeout();
-        either([&] { return on_.client->transfer(partition, node, options); },
-               [&] { return on_.client->transfer_async(partition, node, options); }, nothing);
-    }
     void close_client()
     {
         with_.all_read();
@@ -452,17 +563,6 @@ private:
             {"update", &call::update},
             {"transact", &call::transact},
             {"commit", &call::commit},
-            {"increment", &call::increment},
-            {"count", &call::count},
-            {"delete_prefix", &call::erase_prefix},
-            {"status", &call::status},
-            {"members", &call::members},
-            {"ring", &call::ring},
-            {"plan", &call::plan},
-            {"tune", &call::tune},
-            {"leave", &call::leave},
-            {"remove", &call::remove},
-            {"transfer", &call::transfer},
             {"close", &call::close_client},
         };
         return all;

@@ -1,48 +1,5 @@
 internal import DistkvFFI
 
-/// A summary of a complete backup.
-public struct BackupInfo: Sendable, Hashable {
-    /// The version of the file format.
-    public let format: Int
-    /// The id of the source cluster, in hexadecimal.
-    public let cluster: String
-    /// When the backup was taken, in Unix milliseconds.
-    public let createdMs: Int
-    /// The partition count of the source cluster.
-    public let partitions: Int
-    /// The replication factor of the source cluster.
-    public let replicationFactor: Int
-    /// An upper bound of the revisions and fencing tokens that the source cluster had issued.
-    public let revision: Int
-    /// Whether the backup was salvaged from stopped nodes, and so may be incomplete.
-    public let salvaged: Bool
-    /// The number of keys.
-    public let keys: Int
-    /// Bytes of keys and values, uncompressed.
-    public let bytes: Int
-    /// The number of leased keys, locks and elections that were left out.
-    public let omitted: Int
-    /// The number of users, without `root`.
-    public let users: Int
-    /// The size of the backup file.
-    public let fileBytes: Int
-
-    init(_ info: DistkvFFI.BackupInfo) {
-        format = Int(info.format)
-        cluster = info.cluster
-        createdMs = Int(info.createdMs)
-        partitions = Int(info.partitions)
-        replicationFactor = Int(info.replicationFactor)
-        revision = Int(info.revision)
-        salvaged = info.salvaged
-        keys = Int(info.keys)
-        bytes = Int(info.bytes)
-        omitted = Int(info.omitted)
-        users = Int(info.users)
-        fileBytes = Int(info.fileBytes)
-    }
-}
-
 extension Client {
     /// Writes a backup of the whole cluster at one instant, with its users and roles. Writes pause briefly at the
     /// start. Leased keys, locks and elections are left out. The file gets its name only when it is complete and

@@ -94,20 +94,4 @@ extension Client {
             }
         }
     }
-
-    /// Atomically adds to the decimal integer stored in a key, and returns the new value. An absent key counts as 0.
-    ///
-    /// Throws `invalidArgument` if the stored value is not a decimal integer or the sum overflows.
-    @discardableResult
-    public func increment(_ key: some DataConvertible, by amount: Int = 1, timeout: Duration? = nil) async throws -> Int
-    {
-        let key = key.data
-        try carry(key)
-        let options = CallOptions(changing: timeout)
-        return Int(
-            try await call {
-                try await self.handle.increment(key: key, by: Int64(amount), options: options, cancel: $0)
-            }
-        )
-    }
 }

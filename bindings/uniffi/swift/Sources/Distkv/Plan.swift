@@ -22,41 +22,6 @@ public struct Plan: Sendable, Hashable {
     }
 }
 
-/// One move to come.
-public struct PlannedMove: Sendable, Hashable {
-    /// Of which partition.
-    public let partition: Int
-    /// The node that gives a replica up; `nil` if the partition gains one.
-    public let fromNode: String?
-    /// The node that gets one, `new-1` for the first newcomer; `nil` if the partition loses one.
-    public let toNode: String?
-    /// About how many bytes it would get.
-    public let bytes: Int
-
-    init(_ move: DistkvFFI.PlannedMove) {
-        partition = Int(move.partition)
-        fromNode = move.fromNode
-        toNode = move.toNode
-        bytes = Int(move.bytes)
-    }
-}
-
-/// What one node holds, and would hold.
-public struct PlannedLoad: Sendable, Hashable {
-    /// The node's id, `new-1` for the first newcomer.
-    public let id: String
-    /// Replicas now, those on their way counted as there.
-    public let now: Int
-    /// Replicas then.
-    public let then: Int
-
-    init(_ load: DistkvFFI.PlannedLoad) {
-        id = load.id
-        now = Int(load.now)
-        then = Int(load.then)
-    }
-}
-
 /// A node that is not there yet, to ask what would move if it came.
 public struct Newcomer: Sendable, Hashable {
     /// Its share against others, 0.01 to 100.
@@ -68,4 +33,6 @@ public struct Newcomer: Sendable, Hashable {
         self.weight = weight
         self.zone = zone
     }
+
+    var native: DistkvFFI.Newcomer { DistkvFFI.Newcomer(weight: weight, zone: zone) }
 }

@@ -11,6 +11,8 @@ struct Arguments {
     /// Whether there are none, or no more.
     var isEmpty: Bool { fields.isEmpty }
 
+    var count: Int { fields.count }
+
     func peek(_ name: String) -> Value? { fields[name] }
 
     mutating func take(_ name: String) -> Value? { fields.removeValue(forKey: name) }

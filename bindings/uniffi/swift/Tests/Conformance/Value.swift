@@ -44,6 +44,8 @@ extension Value {
     /// What a call returned. Fields have the names they have here, so that one that is missing is missed.
     init(of result: Any) {
         switch result {
+        case is Void: self = .null
+        case let permission as Permission: self = .text("\(permission)".lowercased())
         case let bool as Bool: self = .bool(bool)
         case let int as Int: self = .number(Double(int))
         case let double as Double: self = .number(double)

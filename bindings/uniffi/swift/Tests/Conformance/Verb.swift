@@ -29,6 +29,7 @@ enum Outcome: Sendable {
 typealias Call = @Sendable () async throws -> Outcome
 
 private let consistencies: [String: Consistency] = ["linearizable": .linearizable, "lease": .lease, "stale": .stale]
+let permissions: [String: Permission] = ["read": .read, "write": .write, "readwrite": .readWrite]
 private let preferences: [String: Prefer] = ["leader": .leader, "nearest": .nearest]
 
 // Swift cannot leave an argument out at run time. So where a script gives none but what must be there, the call here has no
@@ -86,24 +87,6 @@ extension Client {
             return { .changes(try await self.commit(checks: checks, writes: writes, fence: fence, timeout: timeout)) }
         case "transact":
             return try transaction(&with, handles)
-        case "increment":
-            let key = try with.need("key", with.bytes("key"))
-            if with.isEmpty { return { .result(try await self.increment(key)) } }
-            let (amount, timeout) = (try with.int("by") ?? 1, try with.time("timeout_ms"))
-            return { .result(try await self.increment(key, by: amount, timeout: timeout)) }
-        case "count":
-            if with.isEmpty { return { .result(try await self.count()) } }
-            let prefix = try with.bytes("prefix") ?? Data()
-            let (consistency, prefer, timeout) = try with.reading()
-            return {
-                .result(
-                    try await self.count(prefix: prefix, consistency: consistency, prefer: prefer, timeout: timeout))
-            }
-        case "delete_prefix":
-            let prefix = try with.need("prefix", with.bytes("prefix"))
-            if with.isEmpty { return { .result(try await self.deletePrefix(prefix)) } }
-            let (allowAll, timeout) = (try with.bool("allow_all") ?? false, try with.time("timeout_ms"))
-            return { .result(try await self.deletePrefix(prefix, allowAll: allowAll, timeout: timeout)) }
         case "scan":
             return try scan(&with)
         case "update":
@@ -119,7 +102,7 @@ extension Client {
                 return .nothing
             }
         default:
-            return try administer(verb, &with)
+            return try declared(verb, &with)
         }
     }
 
@@ -144,60 +127,6 @@ extension Client {
                 if taken.count == take { break }
             }
             return .value(.list(taken))
-        }
-    }
-
-    private func administer(_ verb: String, _ with: inout Arguments) throws -> Call {
-        switch verb {
-        case "status": return { .result(try await self.status()) }
-        case "members": return { .result(try await self.members()) }
-        case "ring": return { .result(try await self.ring()) }
-        case "plan":
-            var newcomers: [Newcomer] = []
-            for one in try with.list("with", "nodes", \.fields) ?? [] {
-                var node = Arguments(one)
-                let (weight, zone) = (try node.fraction("weight"), try node.text("zone"))
-                try node.end()
-                newcomers.append(weight.map { Newcomer(weight: $0, zone: zone) } ?? Newcomer(zone: zone))
-            }
-            let (with, without, timeout) = (newcomers, try with.texts("without") ?? [], try with.time("timeout_ms"))
-            return { .result(try await self.plan(withNodes: with, withoutNodes: without, timeout: timeout)) }
-        case "leave":
-            let (node, timeout) = (try with.need("node", with.text("node")), try with.time("timeout_ms"))
-            return {
-                try await self.leave(node, timeout: timeout)
-                return .nothing
-            }
-        case "remove":
-            let node = try with.need("node", with.text("node"))
-            let (force, timeout) = (try with.bool("force"), try with.time("timeout_ms"))
-            return {
-                if let force {
-                    try await self.remove(node, force: force, timeout: timeout)
-                } else {
-                    try await self.remove(node, timeout: timeout)
-                }
-                return .nothing
-            }
-        case "transfer":
-            let partition = try with.need("partition", with.int("partition"))
-            let (node, timeout) = (try with.need("node", with.text("node")), try with.time("timeout_ms"))
-            return {
-                try await self.transfer(partition: partition, to: node, timeout: timeout)
-                return .nothing
-            }
-        case "tune":
-            let (moves, rate) = (try with.int("moves_per_node"), try with.int("move_rate"))
-            let (paused, dead) = (try with.bool("paused"), try with.time("dead_node_timeout_ms"))
-            let (fraction, timeout) = (try with.fraction("max_dead_fraction"), try with.time("timeout_ms"))
-            return {
-                .result(
-                    try await self.tune(
-                        movesPerNode: moves, moveRate: rate, paused: paused, deadNodeTimeout: dead,
-                        maxDeadFraction: fraction, timeout: timeout))
-            }
-        default:
-            throw Problem("a client has no such verb")
         }
     }
 }
@@ -276,7 +205,16 @@ extension Client {
 }
 
 extension Arguments {
-    fileprivate mutating func reading() throws -> (Consistency, Prefer, Duration?) {
+    mutating func newcomers(_ name: String) throws -> [Newcomer] {
+        try (list(name, "nodes", \.fields) ?? []).map { fields in
+            var node = Arguments(fields)
+            let (weight, zone) = (try node.fraction("weight"), try node.text("zone"))
+            try node.end()
+            return weight.map { Newcomer(weight: $0, zone: zone) } ?? Newcomer(zone: zone)
+        }
+    }
+
+    mutating func reading() throws -> (Consistency, Prefer, Duration?) {
         let consistency = try word("consistency", consistencies) ?? .linearizable
         return (consistency, try word("prefer", preferences) ?? .leader, try time("timeout_ms"))
     }

@@ -1,6 +1,5 @@
 package io.distkv
 
-import io.distkv.ffi.AccessChange
 import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.ClientOptions
 import io.distkv.ffi.ScanOptions
@@ -290,24 +289,35 @@ public class Client internal constructor(
     public suspend fun commit(checks: Iterable<Check>, writes: Iterable<Change>, timeout: Duration? = null): List<Changed> =
         commit(checks, writes, timeout, fence = null)
 
+    // BEGIN GENERATED: kotlin_client
+
     /**
-     * Atomically adds to the decimal integer stored in a key, and returns the new value. An absent key counts as 0.
+     * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
+     * the new value. An absent key counts as 0.
      *
-     * Throws [DistkvException.InvalidArgument] if the stored value is not a decimal integer or the sum overflows.
+     * [DistkvException.InvalidArgument] if the value is not such an integer or the sum overflows;
+     * [DistkvException.Unsupported] below feature level 3.
      */
-    public suspend fun increment(key: ByteArray, by: Long = 1, timeout: Duration? = null): Long =
-        unlessCancelled { handle.increment(key, by, changing(timeout)) }
+    public suspend fun increment(key: ByteArray, by: Long = 1, timeout: Duration? = null): Long = unlessCancelled {
+        handle.increment(key, by, changing(timeout))
+    }
 
     /** The same for text. */
-    public suspend fun increment(key: String, by: Long = 1, timeout: Duration? = null): Long = increment(key.utf8(), by, timeout)
+    public suspend fun increment(key: String, by: Long = 1, timeout: Duration? = null): Long =
+        increment(key.utf8(), by, timeout)
 
-    /** The number of keys with a prefix; by default, of all keys. It reads like [scan], and [timeout] applies to each page. */
+    /**
+     * Returns the number of keys with a prefix; with an empty one, of all keys. Like a scan, it does not read
+     * from a single point in time, and the timeout applies to each page.
+     */
     public suspend fun count(
         prefix: ByteArray = ByteArray(0),
         consistency: Consistency = Consistency.LINEARIZABLE,
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
-    ): Long = awaited { handle.count(prefix, reading(consistency, prefer, timeout)) }
+    ): Long = awaited {
+        handle.count(prefix, reading(consistency, prefer, timeout))
+    }
 
     /** The same for text. */
     public suspend fun count(
@@ -315,62 +325,103 @@ public class Client internal constructor(
         consistency: Consistency = Consistency.LINEARIZABLE,
         prefer: Prefer = Prefer.LEADER,
         timeout: Duration? = null,
-    ): Long = count(prefix.utf8(), consistency, prefer, timeout)
+    ): Long =
+        count(prefix.utf8(), consistency, prefer, timeout)
 
     /**
-     * Deletes the keys with a prefix and returns their number. Not atomic: after a failure, some may be deleted.
+     * Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
+     * deleted. The timeout applies to each page.
      *
-     * @param allowAll whether the prefix may be empty, which deletes every key.
-     * @param timeout applies to each page.
+     * An empty prefix deletes every key, and fails with [DistkvException.InvalidArgument] unless `allowAll` is
+     * set.
      */
-    public suspend fun deletePrefix(prefix: ByteArray, allowAll: Boolean = false, timeout: Duration? = null): Long =
-        unlessCancelled { handle.deletePrefix(prefix, allowAll, changing(timeout)) }
+    public suspend fun deletePrefix(
+        prefix: ByteArray,
+        allowAll: Boolean = false,
+        timeout: Duration? = null,
+    ): Long = unlessCancelled {
+        handle.deletePrefix(prefix, allowAll, changing(timeout))
+    }
 
     /** The same for text. */
     public suspend fun deletePrefix(prefix: String, allowAll: Boolean = false, timeout: Duration? = null): Long =
         deletePrefix(prefix.utf8(), allowAll, timeout)
 
-    /** What the node that answers knows of itself and its cluster. */
-    public suspend fun status(): Status = awaited { handle.status() }
+    /**
+     * Returns the status of the responding node and its cluster.
+     */
+    public suspend fun status(): Status = awaited {
+        handle.status()
+    }
 
-    /** The members of the cluster, as the node that answers sees them. */
-    public suspend fun members(): List<Member> = awaited { handle.members() }
+    /**
+     * Returns the members of the cluster, as the responding node sees them. A member's state is "up", "down",
+     * "leaving" or "dead".
+     */
+    public suspend fun members(): List<Member> = awaited {
+        handle.members()
+    }
 
-    /** Who holds and leads how much, and the moves under way, as the node that answers sees it. */
-    public suspend fun ring(): Ring = awaited { handle.ring() }
+    /**
+     * Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
+     *
+     * [DistkvException.Unsupported] if that node is too old to report them.
+     */
+    public suspend fun ring(): Ring = awaited {
+        handle.ring()
+    }
 
-    /** Which moves are to come; or would be, if [withNodes] came and the nodes of [withoutNodes] left. Changes nothing. */
+    /**
+     * Returns the rebalance plan, assuming that the given nodes join and those with the given ids leave. Changes
+     * nothing. The first added node is called "new-1".
+     *
+     * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] for a weight out of range,
+     * or if no node would remain.
+     */
     public suspend fun plan(
         withNodes: List<Newcomer> = emptyList(),
         withoutNodes: List<String> = emptyList(),
         timeout: Duration? = null,
-    ): Plan = awaited { handle.plan(withNodes, withoutNodes, changing(timeout)) }
+    ): Plan = awaited {
+        handle.plan(withNodes, withoutNodes, changing(timeout))
+    }
 
     /**
-     * Has a member leave: its replicas go to others, then it is removed from the cluster. Returns once that is decided;
-     * [ring] shows how far it is.
+     * Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once
+     * the request is committed; `ring()` shows progress. Idempotent.
+     *
+     * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] if no node would remain to
+     * hold its replicas.
      */
-    public suspend fun leave(node: String, timeout: Duration? = null): Unit =
-        awaited { handle.leave(node, changing(timeout)) }
+    public suspend fun leave(node: String, timeout: Duration? = null): Unit = awaited {
+        handle.leave(node, changing(timeout))
+    }
 
     /**
-     * Removes a member that will not come back; others get its replicas. Refused, unless [force] is set, for a node that is
-     * up, and where the last copy of something or a majority would be lost.
+     * Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
+     *
+     * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] if it is up, has the last
+     * copy of any data, or is needed for a partition's quorum. `force` removes it anyway, and data that only it
+     * holds is lost.
      */
-    public suspend fun remove(node: String, force: Boolean = false, timeout: Duration? = null): Unit =
-        awaited { handle.remove(node, force, changing(timeout)) }
-
-    /** Has a partition, counted from 0, led by another one of the nodes that hold it. Returns once that is decided. */
-    public suspend fun transfer(partition: Int, node: String, timeout: Duration? = null): Unit =
-        awaited { handle.transfer(partition.toLong(), node, changing(timeout)) }
-
-    /** Raises the feature level, after all nodes were upgraded. Older versions can then neither join nor open the data. */
-    public suspend fun finalizeUpgrade(timeout: Duration? = null): Unit =
-        awaited { handle.finalizeUpgrade(changing(timeout)) }
+    public suspend fun remove(node: String, force: Boolean = false, timeout: Duration? = null): Unit = awaited {
+        handle.remove(node, force, changing(timeout))
+    }
 
     /**
-     * Changes how eagerly the cluster moves replicas and what it takes for dead, as far as it is told; what it is then.
-     * [Tuning] says what each means.
+     * Transfers the leadership of a partition, counted from 0, to another replica. Returns once the request is
+     * committed; the transfer follows once the target has caught up.
+     *
+     * [DistkvException.NotFound] if there is no such partition or the node does not hold it.
+     */
+    public suspend fun transfer(partition: Int, node: String, timeout: Duration? = null): Unit = awaited {
+        handle.transfer(partition.toLong(), node, changing(timeout))
+    }
+
+    /**
+     * Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+     *
+     * [DistkvException.InvalidArgument] for a setting out of range.
      */
     public suspend fun tune(
         movesPerNode: Int? = null,
@@ -379,65 +430,126 @@ public class Client internal constructor(
         deadNodeTimeout: Duration? = null,
         maxDeadFraction: Double? = null,
         timeout: Duration? = null,
-    ): Tuning {
-        val silence = deadNodeTimeout?.milliseconds()
-        val change = TuningChange(movesPerNode?.toLong(), moveRate, paused, silence, maxDeadFraction)
-        return awaited { handle.tune(change, changing(timeout)) }
+    ): Tuning = awaited {
+        handle.tune(
+            TuningChange(movesPerNode?.toLong(), moveRate, paused, deadNodeTimeout?.milliseconds(), maxDeadFraction),
+            changing(timeout),
+        )
     }
 
-    /** Creates a user without roles. Succeeds if it exists. */
-    public suspend fun addUser(user: String, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.AddUser(user), timeout)
+    /**
+     * Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
+     * open the data. Calling it again changes nothing.
+     *
+     * [DistkvException.InvalidArgument] while a member runs an older version; [DistkvException.Unavailable] while
+     * one is down.
+     */
+    public suspend fun finalizeUpgrade(timeout: Duration? = null): Unit = awaited {
+        handle.finalizeUpgrade(changing(timeout))
+    }
 
-    /** Removes a user and its tokens. */
-    public suspend fun removeUser(user: String, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.RemoveUser(user), timeout)
+    /**
+     * Creates a user without roles. Succeeds if it exists. Names of users and roles have 1 to 64 bytes of
+     * letters, digits and "-_.@:".
+     *
+     * All changes to users, roles and tokens fail with [DistkvException.PermissionDenied] unless the caller is an
+     * administrator, with [DistkvException.InvalidArgument] for a malformed or built-in name, with
+     * [DistkvException.TooLarge] at the limit of the policy's size, and with [DistkvException.Unsupported] before
+     * an upgrade is finalized.
+     */
+    public suspend fun addUser(user: String, timeout: Duration? = null): Unit = awaited {
+        handle.addUser(user, changing(timeout))
+    }
 
-    /** Creates a role without grants. Succeeds if it exists. */
-    public suspend fun addRole(role: String, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.AddRole(role), timeout)
+    /**
+     * Removes a user and its tokens. [DistkvException.NotFound] if there is no such user.
+     */
+    public suspend fun removeUser(user: String, timeout: Duration? = null): Unit = awaited {
+        handle.removeUser(user, changing(timeout))
+    }
 
-    /** Removes a role, from its users too. */
-    public suspend fun removeRole(role: String, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.RemoveRole(role), timeout)
+    /**
+     * Creates a role without grants. Succeeds if it exists.
+     */
+    public suspend fun addRole(role: String, timeout: Duration? = null): Unit = awaited {
+        handle.addRole(role, changing(timeout))
+    }
 
-    /** Gives a role to a user. */
-    public suspend fun grantRole(user: String, role: String, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.GrantRole(user, role), timeout)
+    /**
+     * Removes a role, from its users too. [DistkvException.NotFound] if there is no such role.
+     */
+    public suspend fun removeRole(role: String, timeout: Duration? = null): Unit = awaited {
+        handle.removeRole(role, changing(timeout))
+    }
 
-    /** Takes a role from a user. */
-    public suspend fun revokeRole(user: String, role: String, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.RevokeRole(user, role), timeout)
+    /**
+     * Gives a role to a user. The built-in role "admin" allows everything. [DistkvException.NotFound] if either
+     * does not exist.
+     */
+    public suspend fun grantRole(user: String, role: String, timeout: Duration? = null): Unit = awaited {
+        handle.grantRole(user, role, changing(timeout))
+    }
 
-    /** Sets a role's permission on the keys that start with a prefix. The empty prefix covers all keys. */
-    public suspend fun grantPrefix(role: String, prefix: ByteArray, permission: Permission, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.GrantPrefix(role, prefix, permission), timeout)
+    /**
+     * Takes a role from a user. [DistkvException.NotFound] if there is no such user, or it does not have the
+     * role.
+     */
+    public suspend fun revokeRole(user: String, role: String, timeout: Duration? = null): Unit = awaited {
+        handle.revokeRole(user, role, changing(timeout))
+    }
+
+    /**
+     * Sets a role's permission on the keys with a prefix. An empty prefix covers all keys.
+     * [DistkvException.NotFound] if there is no such role.
+     */
+    public suspend fun grantPrefix(
+        role: String,
+        prefix: ByteArray,
+        permission: Permission,
+        timeout: Duration? = null,
+    ): Unit = awaited {
+        handle.grantPrefix(role, prefix, permission, changing(timeout))
+    }
 
     /** The same for text. */
     public suspend fun grantPrefix(role: String, prefix: String, permission: Permission, timeout: Duration? = null): Unit =
         grantPrefix(role, prefix.utf8(), permission, timeout)
 
-    /** Removes a role's grant on exactly that prefix. */
-    public suspend fun revokePrefix(role: String, prefix: ByteArray, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.RevokePrefix(role, prefix), timeout)
+    /**
+     * Removes a role's grant on exactly this prefix. [DistkvException.NotFound] if there is no such role or
+     * grant.
+     */
+    public suspend fun revokePrefix(role: String, prefix: ByteArray, timeout: Duration? = null): Unit = awaited {
+        handle.revokePrefix(role, prefix, changing(timeout))
+    }
 
     /** The same for text. */
     public suspend fun revokePrefix(role: String, prefix: String, timeout: Duration? = null): Unit =
         revokePrefix(role, prefix.utf8(), timeout)
 
-    /** Revokes the token `dkv_ID_...`, given its id or the whole token. */
-    public suspend fun revokeToken(id: String, timeout: Duration? = null): Unit =
-        changeAccess(AccessChange.RevokeToken(id), timeout)
+    /**
+     * Returns a new token for a user. Only its hash is stored, so it cannot be shown again.
+     * [DistkvException.NotFound] if there is no such user.
+     */
+    public suspend fun createToken(user: String, timeout: Duration? = null): String = awaited {
+        handle.createToken(user, changing(timeout))
+    }
 
-    /** Creates a token for a user. It cannot be shown again. */
-    public suspend fun createToken(user: String, timeout: Duration? = null): String =
-        awaited { handle.createToken(user, changing(timeout)) }
+    /**
+     * Revokes the token "dkv_ID_SECRET", given its ID from `accessList` or the whole token.
+     * [DistkvException.NotFound] if there is no such token.
+     */
+    public suspend fun revokeToken(id: String, timeout: Duration? = null): Unit = awaited {
+        handle.revokeToken(id, changing(timeout))
+    }
 
-    /** All users and roles. Like changing them, this is for administrators only. */
-    public suspend fun accessList(timeout: Duration? = null): AccessList = awaited { handle.accessList(changing(timeout)) }
-
-    private suspend fun changeAccess(change: AccessChange, timeout: Duration?): Unit =
-        awaited { handle.changeAccess(change, changing(timeout)) }
+    /**
+     * Returns all users and roles. Tokens are listed by id. For administrators only.
+     */
+    public suspend fun accessList(timeout: Duration? = null): AccessList = awaited {
+        handle.accessList(changing(timeout))
+    }
+    // END GENERATED
 
     /**
      * Closes the client, and the node if [open] made it: calls under way throw [DistkvException.Cancelled], later ones

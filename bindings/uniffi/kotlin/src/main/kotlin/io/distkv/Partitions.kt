@@ -7,35 +7,50 @@ import io.distkv.ffi.Changed as NativeChanged
 
 /** The operations of [Client] for partition splits and the replication factor, and the overloads with `byPartition`. */
 public sealed class Partitions : Backups() {
-    /** The scaling settings, each partition with its load, and the running and waiting splits. */
-    public suspend fun scaling(timeout: Duration? = null): ScalingStatus = awaited { handle.scaling(changing(timeout)) }
+    // BEGIN GENERATED: kotlin_partitions
 
     /**
-     * Changes the given settings and returns the resulting ones. Replicas are then added or removed one at a time;
-     * [Client.ring] shows progress. Needs feature level 6.
+     * Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's
+     * stage is "waiting", "copying" or "finishing".
      *
-     * @param replicationFactor replicas of each partition, 1 to 9.
-     * @param autoSplit whether partitions split automatically.
-     * @param splitSize the stored bytes above which a partition splits automatically, 1 MiB to 1 TiB.
+     * [DistkvException.Unsupported] if the responding node is too old to split.
+     */
+    public suspend fun scaling(timeout: Duration? = null): ScalingStatus = awaited {
+        handle.scaling(changing(timeout))
+    }
+
+    /**
+     * Changes whichever is given of the replication factor (1 to 9), automatic splitting and the split size (1
+     * MiB to 1 TiB), and returns the resulting settings. Replicas are then added or removed one at a time;
+     * `ring()` shows progress.
+     *
+     * [DistkvException.InvalidArgument] for a setting out of range; [DistkvException.Unsupported] below feature
+     * level 6.
      */
     public suspend fun rescale(
         replicationFactor: Int? = null,
         autoSplit: Boolean? = null,
         splitSize: Long? = null,
         timeout: Duration? = null,
-    ): Scaling {
-        val change = ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize)
-        return awaited { handle.rescale(change, changing(timeout)) }
+    ): Scaling = awaited {
+        handle.rescale(ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize), changing(timeout))
     }
 
     /**
-     * Splits a partition in two. Returns once the request is committed; [scaling] shows progress. Does nothing if the
-     * partition has split already. Partitions cannot be merged. Needs feature level 6.
+     * Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing
+     * if the partition has split already. Partitions cannot be merged.
+     *
+     * [DistkvException.NotFound] if there is no such partition; [DistkvException.InvalidArgument] if it cannot be
+     * split further; [DistkvException.Unsupported] below feature level 6.
      */
-    public suspend fun split(partition: Int, timeout: Duration? = null): Unit =
-        awaited { handle.split(partition.toLong(), changing(timeout)) }
+    public suspend fun split(partition: Int, timeout: Duration? = null): Unit = awaited {
+        handle.split(partition.toLong(), changing(timeout))
+    }
 
-    /** Like [Client.plan], but also assumes the settings of [rescale], and lists the splits that precede the moves. */
+    /**
+     * Like `plan()`, but also assumes the given settings of `rescale()`, and lists the splits that precede the
+     * moves. Changes nothing. A split's reason is "requested", "size" or "nodes".
+     */
     public suspend fun planScaling(
         withNodes: List<Newcomer> = emptyList(),
         withoutNodes: List<String> = emptyList(),
@@ -43,10 +58,15 @@ public sealed class Partitions : Backups() {
         autoSplit: Boolean? = null,
         splitSize: Long? = null,
         timeout: Duration? = null,
-    ): ScalingPlan {
-        val change = ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize)
-        return awaited { handle.planScaling(withNodes, withoutNodes, change, changing(timeout)) }
+    ): ScalingPlan = awaited {
+        handle.planScaling(
+            withNodes,
+            withoutNodes,
+            ScalingChange(replicationFactor?.toLong(), autoSplit, splitSize),
+            changing(timeout),
+        )
     }
+    // END GENERATED
 
     /** [Client.getMany], where [byPartition] reads only the keys of one current partition at one moment. */
     public suspend fun getMany(

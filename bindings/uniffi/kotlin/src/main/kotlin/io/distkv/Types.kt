@@ -7,56 +7,71 @@ public typealias Consistency = io.distkv.ffi.Consistency
 /** Who answers a read: `LEADER` (the default) or `NEAREST`. */
 public typealias Prefer = io.distkv.ffi.Prefer
 
-/** One node's view of itself and its cluster. */
-public typealias Status = io.distkv.ffi.Status
-
-/** One member of the cluster. */
-public typealias Member = io.distkv.ffi.Member
-
-/** Who holds and leads how much, and what is on its way. */
-public typealias Ring = io.distkv.ffi.Ring
-
-/** What is to move, and about how long that takes. */
-public typealias Plan = io.distkv.ffi.Plan
-
-/** A node that is not there yet, to ask what would move if it came. */
+/** A hypothetical node for [Client.plan]. */
 public typealias Newcomer = io.distkv.ffi.Newcomer
 
-/** How eagerly a cluster moves replicas. */
+/** What a [Grant] allows: `READ`, `WRITE` or `READ_WRITE`. Compare the prefixes of grants with `contentEquals`. */
+public typealias Permission = io.distkv.ffi.Permission
+
+// BEGIN GENERATED: kotlin_records
+
+/** One node's view of itself and its cluster. Ids are in hexadecimal, as they are shown everywhere. */
+public typealias Status = io.distkv.ffi.Status
+
+/** One member of the cluster, as the answering node sees it. */
+public typealias Member = io.distkv.ffi.Member
+
+/** Cluster-wide rebalancing settings, stored in the cluster metadata. */
 public typealias Tuning = io.distkv.ffi.Tuning
 
-/** The cluster's settings for replication and splits. */
-public typealias Scaling = io.distkv.ffi.Scaling
+/** One member and its load. */
+public typealias NodeLoad = io.distkv.ffi.NodeLoad
 
-/** The partitions and their splits. */
-public typealias ScalingStatus = io.distkv.ffi.ScalingStatus
+/** A replica move in progress. */
+public typealias Move = io.distkv.ffi.Move
+
+/** Replica placement and moves in progress, as the responding node sees them. */
+public typealias Ring = io.distkv.ffi.Ring
+
+/** A planned replica move. */
+public typealias PlannedMove = io.distkv.ffi.PlannedMove
+
+/** A node's replica count before and after a plan. */
+public typealias PlannedLoad = io.distkv.ffi.PlannedLoad
+
+/** A rebalance plan with its estimated duration. */
+public typealias Plan = io.distkv.ffi.Plan
+
+/** The settings in force. */
+public typealias Scaling = io.distkv.ffi.Scaling
 
 /** One partition and its load. */
 public typealias PartitionStatus = io.distkv.ffi.PartitionStatus
 
-/** A running or waiting split. */
+/** A split that is in progress or waits. */
 public typealias SplitStatus = io.distkv.ffi.SplitStatus
 
-/** A rebalance plan with the splits that it assumes. */
-public typealias ScalingPlan = io.distkv.ffi.ScalingPlan
+/** The partitions and their splits, as the responding node sees them. */
+public typealias ScalingStatus = io.distkv.ffi.ScalingStatus
 
 /** A planned split. */
 public typealias PlannedSplit = io.distkv.ffi.PlannedSplit
 
-/** A summary of a complete backup. */
-public typealias BackupInfo = io.distkv.ffi.BackupInfo
+/** A rebalance plan with the splits that it assumes. */
+public typealias ScalingPlan = io.distkv.ffi.ScalingPlan
 
-/** What a grant allows: `READ`, `WRITE` or `READ_WRITE`. */
-public typealias Permission = io.distkv.ffi.Permission
+/** A permission on a key prefix. */
+public typealias Grant = io.distkv.ffi.Grant
 
-/** All users and roles. */
-public typealias AccessList = io.distkv.ffi.AccessList
-
-/** A user, with its roles and token ids. */
-public typealias UserInfo = io.distkv.ffi.UserInfo
-
-/** A role, with its grants. */
+/** One role. */
 public typealias RoleInfo = io.distkv.ffi.RoleInfo
 
-/** A permission on a key prefix. Compare prefixes with `contentEquals`. */
-public typealias Grant = io.distkv.ffi.Grant
+/** One user. */
+public typealias UserInfo = io.distkv.ffi.UserInfo
+
+/** All users and roles, built-in ones included. */
+public typealias AccessList = io.distkv.ffi.AccessList
+
+/** A summary of a complete backup. */
+public typealias BackupInfo = io.distkv.ffi.BackupInfo
+// END GENERATED

@@ -88,7 +88,7 @@ private fun field(record: Any?, name: String): Any? {
 
 private fun same(expected: Any?, got: Any?): Boolean = when {
     expected is Number && got is Number -> expected.toDouble() == got.toDouble()
-    expected is Enum<*> || got is Enum<*> -> expected.toString().equals(got.toString(), ignoreCase = true)
+    expected is Enum<*> || got is Enum<*> -> expected.toString().equals(got.toString().replace("_", ""), ignoreCase = true)
     (expected is String || expected is ByteArray) && (got is String || got is ByteArray) ->
         bytes(expected).contentEquals(bytes(got))
     else -> expected == got

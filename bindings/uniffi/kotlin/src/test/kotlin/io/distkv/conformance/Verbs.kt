@@ -8,6 +8,7 @@ import io.distkv.Consistency
 import io.distkv.Item
 import io.distkv.Lease
 import io.distkv.Newcomer
+import io.distkv.Permission
 import io.distkv.Prefer
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.take
@@ -97,6 +98,7 @@ private fun converted(given: Any?, type: KType): Any? = when (val wanted = type.
     Double::class -> (given as Number).toDouble()
     Consistency::class -> Consistency.valueOf((given as String).uppercase())
     Prefer::class -> Prefer.valueOf((given as String).uppercase())
+    Permission::class -> Permission.entries.single { it.name.replace("_", "").lowercase() == given }
     List::class, Iterable::class -> (given as List<*>).map { converted(it, type.arguments.single().type!!) }
     Pair::class -> (given as List<*>).let { (key, value) -> bytes(key) to bytes(value) }
     Change::class -> change(given as List<*>)

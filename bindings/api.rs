@@ -1,0 +1,282 @@
+//! The calls and records that `make generate` writes for every language. It parses this file, which is not compiled.
+//!
+//! A function exposes the method of `kvcore::api::Client` that has its name and arguments. Argument and result types are
+//! those of `xtask/types.toml`; a result can also be a record or a `Vec`. The options come last.
+//!
+//! | Attribute | On | Meaning |
+//! |---|---|---|
+//! | `since` | function | The C API version that added it. Required |
+//! | `core` | function | The call of the core, if it differs |
+//! | `discardable` | function | Callers may ignore the result |
+//! | `cpp`, `c_result` | function | The name in C++, or of the output in C, if it differs |
+//! | `kotlin_class` | function | The base class of `Client` that declares it. Moving a method breaks compiled programs |
+//! | `swift` | argument | The label, if it differs |
+//! | `core` | record | The name of the core's struct, if it differs |
+//! | `by_hand` | record | The layers that have their own declaration |
+//!
+//! In documentation, `ring()`, `Kind::NotFound`, `allow_all` and `None` are spelled as in each language. A last paragraph
+//! that starts with `>>>` is a Python doctest.
+
+// Raise it with the first addition to the C API after a release.
+#![c_api_version = "9"]
+
+// --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
+
+struct Status;
+#[core = "MemberStatus"]
+struct Member;
+
+#[by_hand = "python uniffi swift"]
+struct Tuning;
+struct NodeLoad;
+#[core = "MoveStatus"]
+struct Move;
+#[core = "RingStatus"]
+struct Ring;
+struct PlannedMove;
+struct PlannedLoad;
+#[by_hand = "swift"]
+struct Plan;
+
+struct Scaling;
+struct PartitionStatus;
+struct SplitStatus;
+struct ScalingStatus;
+struct PlannedSplit;
+struct ScalingPlan;
+
+#[by_hand = "swift"]
+struct Grant;
+#[by_hand = "swift"]
+struct RoleInfo;
+#[by_hand = "swift"]
+struct UserInfo;
+#[by_hand = "swift"]
+struct AccessList;
+
+struct BackupInfo;
+
+// --- Counters and prefixes ---
+
+/// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns the new
+/// value. An absent key counts as 0.
+///
+/// `Kind::InvalidArgument` if the value is not such an integer or the sum overflows; `Kind::Unsupported` below feature
+/// level 3.
+///
+/// >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
+/// (1, -2, b'-2')
+#[since = "4"]
+#[discardable]
+fn increment(#[swift = "_"] key: Key, by: Step, options: WriteOptions) -> i64 {}
+
+/// Returns the number of keys with a prefix; with an empty one, of all keys. Like a scan, it does not read from a single
+/// point in time, and the timeout applies to each page.
+///
+/// >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
+/// >>> db.count("user/"), db.count()
+/// (2, 3)
+#[since = "4"]
+fn count(prefix: OptionalPrefix, options: ReadOptions) -> u64 {}
+
+/// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be deleted. The
+/// timeout applies to each page.
+///
+/// An empty prefix deletes every key, and fails with `Kind::InvalidArgument` unless `allow_all` is set.
+///
+/// >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
+/// >>> db.delete_prefix("user/"), list(db)
+/// (2, [b'visits'])
+#[since = "4"]
+#[discardable]
+#[cpp = "erase_prefix"]
+fn delete_prefix(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
+
+// --- Status and membership ---
+
+/// Returns the status of the responding node and its cluster.
+///
+/// >>> status = db.status()
+/// >>> status.partitions, status.leaderless, status.stuck
+/// (8, 0, ())
+#[since = "1"]
+fn status() -> Status {}
+
+/// Returns the members of the cluster, as the responding node sees them. A member's state is "up", "down", "leaving" or
+/// "dead".
+///
+/// >>> [member.state for member in db.members()]
+/// ['up']
+#[since = "1"]
+fn members() -> Vec<Member> {}
+
+/// Returns the replicas and leaders per node and the moves in progress, as the responding node sees them.
+///
+/// `Kind::Unsupported` if that node is too old to report them.
+///
+/// >>> ring = db.ring()
+/// >>> [load.replicas for load in ring.nodes], ring.moves
+/// ([8], ())
+#[since = "1"]
+fn ring() -> Ring {}
+
+/// Returns the rebalance plan, assuming that the given nodes join and those with the given ids leave. Changes nothing. The
+/// first added node is called "new-1".
+///
+/// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` for a weight out of range, or if no node would remain.
+///
+/// >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
+/// >>> len(plan.moves)
+/// 8
+#[since = "1"]
+fn plan(with: Newcomers, without: NodeIds, options: Timeout) -> Plan {}
+
+/// Decommissions the member with this id: its replicas move to other nodes, then it is removed. Returns once the request is
+/// committed; `ring()` shows progress. Idempotent.
+///
+/// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` if no node would remain to hold its replicas.
+#[since = "1"]
+fn leave(#[swift = "_"] node: NodeId, options: Timeout) {}
+
+/// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
+///
+/// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` if it is up, has the last copy of any data, or is needed for
+/// a partition's quorum. `force` removes it anyway, and data that only it holds is lost.
+#[since = "1"]
+fn remove(#[swift = "_"] node: NodeId, force: Flag, options: Timeout) {}
+
+/// Transfers the leadership of a partition, counted from 0, to another replica. Returns once the request is committed; the
+/// transfer follows once the target has caught up.
+///
+/// `Kind::NotFound` if there is no such partition or the node does not hold it.
+#[since = "1"]
+fn transfer(partition: PartitionId, #[swift = "to"] node: NodeId, options: Timeout) {}
+
+/// Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+///
+/// `Kind::InvalidArgument` for a setting out of range.
+///
+/// >>> db.tune(moves_per_node=2, move_rate="64MiB", dead_node_timeout="5m").moves_per_node
+/// 2
+#[since = "1"]
+#[discardable]
+fn tune(change: Retune, options: Timeout) -> Tuning {}
+
+// --- Upgrades ---
+
+/// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor open the
+/// data. Calling it again changes nothing.
+///
+/// `Kind::InvalidArgument` while a member runs an older version; `Kind::Unavailable` while one is down.
+#[since = "2"]
+fn finalize_upgrade(options: Timeout) {}
+
+// --- Splits and the replication factor ---
+
+/// Returns the scaling settings, each partition with its load, and the running and waiting splits. A split's stage is
+/// "waiting", "copying" or "finishing".
+///
+/// `Kind::Unsupported` if the responding node is too old to split.
+///
+/// >>> status = db.scaling()
+/// >>> status.roots, len(status.partitions), status.splits
+/// (8, 8, ())
+#[since = "8"]
+#[kotlin_class = "Partitions"]
+fn scaling(options: Timeout) -> ScalingStatus {}
+
+/// Changes whichever is given of the replication factor (1 to 9), automatic splitting and the split size (1 MiB to 1 TiB),
+/// and returns the resulting settings. Replicas are then added or removed one at a time; `ring()` shows progress.
+///
+/// `Kind::InvalidArgument` for a setting out of range; `Kind::Unsupported` below feature level 6.
+///
+/// >>> db.rescale(replication_factor=5, split_size="2GiB")
+/// Scaling(replication_factor=5, auto_split=True, split_size=2147483648)
+#[since = "8"]
+#[discardable]
+#[kotlin_class = "Partitions"]
+fn rescale(change: Rescale, options: Timeout) -> Scaling {}
+
+/// Splits a partition in two. Returns once the request is committed; `scaling()` shows progress. Does nothing if the
+/// partition has split already. Partitions cannot be merged.
+///
+/// `Kind::NotFound` if there is no such partition; `Kind::InvalidArgument` if it cannot be split further;
+/// `Kind::Unsupported` below feature level 6.
+#[since = "8"]
+#[kotlin_class = "Partitions"]
+fn split(partition: PartitionId, options: Timeout) {}
+
+/// Like `plan()`, but also assumes the given settings of `rescale()`, and lists the splits that precede the moves. Changes
+/// nothing. A split's reason is "requested", "size" or "nodes".
+///
+/// >>> plan = db.plan_scaling(with_nodes=[distkv.Newcomer()], replication_factor=2)
+/// >>> len(plan.moves), plan.splits
+/// (8, ())
+#[since = "8"]
+#[kotlin_class = "Partitions"]
+fn plan_scaling(with: Newcomers, without: NodeIds, change: Rescale, options: Timeout) -> ScalingPlan {}
+
+// --- Users, roles and tokens ---
+
+/// Creates a user without roles. Succeeds if it exists. Names of users and roles have 1 to 64 bytes of letters, digits and
+/// "-_.@:".
+///
+/// All changes to users, roles and tokens fail with `Kind::PermissionDenied` unless the caller is an administrator, with
+/// `Kind::InvalidArgument` for a malformed or built-in name, with `Kind::TooLarge` at the limit of the policy's size, and
+/// with `Kind::Unsupported` before an upgrade is finalized.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::AddUser { user }, options)"]
+fn add_user(#[swift = "_"] user: Text, options: Timeout) {}
+
+/// Removes a user and its tokens. `Kind::NotFound` if there is no such user.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::RemoveUser { user }, options)"]
+fn remove_user(#[swift = "_"] user: Text, options: Timeout) {}
+
+/// Creates a role without grants. Succeeds if it exists.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::AddRole { role }, options)"]
+fn add_role(#[swift = "_"] role: Text, options: Timeout) {}
+
+/// Removes a role, from its users too. `Kind::NotFound` if there is no such role.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::RemoveRole { role }, options)"]
+fn remove_role(#[swift = "_"] role: Text, options: Timeout) {}
+
+/// Gives a role to a user. The built-in role "admin" allows everything. `Kind::NotFound` if either does not exist.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::GrantRole { user, role }, options)"]
+fn grant_role(user: Text, role: Text, options: Timeout) {}
+
+/// Takes a role from a user. `Kind::NotFound` if there is no such user, or it does not have the role.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::RevokeRole { user, role }, options)"]
+fn revoke_role(user: Text, role: Text, options: Timeout) {}
+
+/// Sets a role's permission on the keys with a prefix. An empty prefix covers all keys. `Kind::NotFound` if there is no such
+/// role.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::GrantPrefix { role, prefix: prefix.into(), permission }, options)"]
+fn grant_prefix(role: Text, prefix: Prefix, permission: Permission, options: Timeout) {}
+
+/// Removes a role's grant on exactly this prefix. `Kind::NotFound` if there is no such role or grant.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::RevokePrefix { role, prefix: prefix.into() }, options)"]
+fn revoke_prefix(role: Text, prefix: Prefix, options: Timeout) {}
+
+/// Returns a new token for a user. Only its hash is stored, so it cannot be shown again. `Kind::NotFound` if there is no
+/// such user.
+#[since = "3"]
+#[core = "create_token(&user, options)"]
+#[c_result = "token"]
+fn create_token(#[swift = "_"] user: Text, options: Timeout) -> String {}
+
+/// Revokes the token "dkv_ID_SECRET", given its ID from `access_list()` or the whole token. `Kind::NotFound` if there is no
+/// such token.
+#[since = "3"]
+#[core = "change_access(api::AccessChange::RevokeToken { id }, options)"]
+fn revoke_token(#[swift = "_"] id: Text, options: Timeout) {}
+
+/// Returns all users and roles. Tokens are listed by id. For administrators only.
+#[since = "3"]
+fn access_list(options: Timeout) -> AccessList {}

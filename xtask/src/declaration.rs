@@ -1,0 +1,208 @@
+//! Reads `bindings/api.rs`, and the core's structs that it names, into the values that templates use.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use syn::{FnArg, Item, ItemFn, ItemStruct, Pat, ReturnType};
+
+use crate::Result;
+use crate::source::{attributes, doc, serde_options, type_name};
+use crate::tree::Tree;
+use crate::types::{Argument, LAYERS, Row, Types};
+
+#[derive(Serialize)]
+pub struct Api {
+    c_api_version: u32,
+    pub calls: Vec<Call>,
+    records: Vec<Record>,
+}
+
+#[derive(Serialize)]
+pub struct Call {
+    pub name: String,
+    pub c_name: String,
+    pub cpp_name: String,
+    kotlin_class: String,
+    since: u32,
+    doc: String,
+    doctest: Option<String>,
+    /// The call of the core's method, with the converted arguments under their own names.
+    core: String,
+    /// The type of the argument `options`.
+    options: Option<String>,
+    result: Row,
+    c_result: Row,
+    discardable: bool,
+    /// The arguments in each layer.
+    #[serde(flatten)]
+    layers: BTreeMap<&'static str, Vec<Argument>>,
+}
+
+#[derive(Serialize)]
+struct Record {
+    name: String,
+    core: String,
+    doc: String,
+    by_hand: String,
+    fields: Vec<Field>,
+}
+
+#[derive(Serialize)]
+struct Field {
+    name: String,
+    core: String,
+    json: String,
+    /// Whether its fields are those of the outer record in JSON.
+    flattened: bool,
+    doc: String,
+    r#type: Row,
+}
+
+pub fn parse(tree: &Tree, text: &str) -> Result<Api> {
+    let mut types: Types = toml::from_str(&tree.read("xtask/types.toml")?)?;
+    let (file, core) = (syn::parse_file(text)?, tree.rust_files("kvcore/src")?);
+    let version = attributes(&file.attrs, &["c_api_version"])?.remove("c_api_version");
+    let c_api_version = version.ok_or("`c_api_version` is missing")?.parse()?;
+    let (mut calls, mut records) = (Vec::new(), Vec::new());
+    for item in &file.items {
+        let (name, added) = match item {
+            Item::Fn(item) => {
+                (&item.sig.ident, call(item, &types, c_api_version).map(|one| calls.push(one)))
+            }
+            Item::Struct(item) => {
+                (&item.ident, record(item, &mut types, &core).map(|one| records.push(one)))
+            }
+            _ => return Err("only functions and structs can be declared".into()),
+        };
+        added.map_err(|error| format!("`{name}`: {error}"))?;
+    }
+    Ok(Api { c_api_version, calls, records })
+}
+
+fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
+    let known = ["since", "core", "discardable", "cpp", "c_result", "kotlin_class"];
+    let mut given = attributes(&item.attrs, &known)?;
+    let since = given
+        .get("since")
+        .and_then(|text| text.parse().ok())
+        .filter(|since| *since <= c_api_version);
+    let since =
+        since.ok_or(format!("it needs #[since = \"{c_api_version}\"], at most `c_api_version`"))?;
+    let doc =
+        Some(doc(&item.attrs)).filter(|doc| !doc.is_empty()).ok_or("it needs a doc comment")?;
+
+    let mut layers: BTreeMap<_, Vec<_>> = LAYERS.split(' ').map(|layer| (layer, vec![])).collect();
+    let (mut names, mut options) = (Vec::new(), None);
+    for input in &item.sig.inputs {
+        let FnArg::Typed(input) = input else { return Err("leave out `self`".into()) };
+        let Pat::Ident(name) = &*input.pat else { return Err("name each argument".into()) };
+        let (name, (of, _)) = (name.ident.to_string(), type_name(&input.ty)?);
+        let label = attributes(&input.attrs, &["swift"])?.remove("swift");
+        for (layer, arguments) in &mut layers {
+            let Some(mut argument) = types.argument(&name, &of, layer)? else { continue };
+            if let ("swift", Some(label), Some(param)) =
+                (*layer, &label, argument.params.first_mut())
+            {
+                *param = format!("{label} {param}");
+            }
+            arguments.push(argument);
+        }
+        options = (name == "options").then_some(of);
+        names.push(name);
+    }
+    if options.is_none() && !names.is_empty() {
+        return Err("its last argument must be `options`".into());
+    }
+
+    let result = types.value(match &item.sig.output {
+        ReturnType::Default => None,
+        ReturnType::Type(_, of) => Some(of),
+    })?;
+    let form = result.get("c").map_or("", String::as_str);
+    let mut c_result = types.c_results.get(form).ok_or("its result has no form in C")?.clone();
+    c_result.extend(given.remove("c_result").map(|name| ("name".into(), name)));
+
+    let (name, discardable) = (item.sig.ident.to_string(), given.contains_key("discardable"));
+    let suffix = if form == "json" && !discardable { "_json" } else { "" };
+    let (prose, doctest) = doc.split_once("\n\n>>>").unzip();
+    Ok(Call {
+        c_name: format!("distkv_client_{name}{suffix}"),
+        cpp_name: given.remove("cpp").unwrap_or(format!("{name}{suffix}")),
+        kotlin_class: given.remove("kotlin_class").unwrap_or("Client".into()),
+        core: given.remove("core").unwrap_or(format!("{name}({})", names.join(", "))),
+        doc: prose.unwrap_or(&doc).into(),
+        doctest: doctest.map(|rest| format!(">>>{rest}")),
+        name,
+        since,
+        options,
+        result,
+        c_result,
+        discardable,
+        layers,
+    })
+}
+
+fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Record> {
+    let mut given = attributes(&item.attrs, &["core", "by_hand"])?;
+    let name = item.ident.to_string();
+    let core = given.remove("core").unwrap_or(name.clone());
+    let mut found = Vec::new();
+    for source in
+        sources.iter().filter(|source| source.contains(&format!("\npub struct {core} {{")))
+    {
+        found.extend(syn::parse_file(source)?.items.into_iter().filter_map(|item| match item {
+            Item::Struct(item) if item.ident == core => Some(item),
+            _ => None,
+        }));
+    }
+    let [found] = found.as_slice() else {
+        return Err(
+            format!("kvcore has {} public structs named `{core}`, not one", found.len()).into()
+        );
+    };
+    let fields = found.fields.iter().map(|one| field(one, types)).collect::<Result<_>>()?;
+    types.add_record(&name, &core);
+    let by_hand = given.remove("by_hand").unwrap_or_default();
+    Ok(Record { name, core, doc: doc(&found.attrs), by_hand, fields })
+}
+
+fn field(field: &syn::Field, types: &Types) -> Result<Field> {
+    let core = field.ident.as_ref().ok_or("a field has no name")?.to_string();
+    let serde = serde_options(&field.attrs);
+    let renamed = serde.split_once("rename = \"").and_then(|(_, rest)| rest.split('"').next());
+    Ok(Field {
+        // `from` is a keyword in Python.
+        name: if core == "from" || core == "to" { format!("{core}_node") } else { core.clone() },
+        json: renamed.unwrap_or(&core).into(),
+        flattened: serde.contains("flatten"),
+        doc: doc(&field.attrs),
+        r#type: types.value(Some(&field.ty))?,
+        core,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mistakes_are_named() {
+        let tree = Tree { root: concat!(env!("CARGO_MANIFEST_DIR"), "/..").into(), check: true };
+        let parse = |items| parse(&tree, &format!("#![c_api_version = \"2\"] {items}"));
+        assert!(parse(r#"struct Status; /** A. */ #[since = "2"] fn a() -> Status {}"#).is_ok());
+        for (items, message) in [
+            (r#"/** A. */ fn a() {}"#, "`a`: it needs #[since"),
+            (r#"/** A. */ #[since = "3"] fn a() {}"#, "at most `c_api_version`"),
+            (r#"#[since = "1"] fn a() {}"#, "doc comment"),
+            (r#"#[since(1)] fn a() {}"#, "write #[since = "),
+            (r#"#[discard] fn a() {}"#, "unknown attribute `discard`"),
+            (r#"/** A. */ #[since = "1"] fn a(b: Blob) {}"#, "unknown type `Blob`"),
+            (r#"/** A. */ #[since = "1"] fn a(options: Timeout, b: Key) {}"#, "last argument"),
+            ("struct Plan;", "add `struct PlannedMove;`"),
+            ("struct Missing;", "0 public structs"),
+        ] {
+            let error = parse(items).err().unwrap().to_string();
+            assert!(error.contains(message), "{items}: {error}");
+        }
+    }
+}
