@@ -54,6 +54,9 @@ struct UserInfo;
 #[by_hand = "swift"]
 struct AccessList;
 
+struct MemberLevel;
+struct UpgradeStatus;
+
 struct BackupInfo;
 
 // --- Counters and prefixes ---
@@ -162,7 +165,33 @@ fn transfer(partition: PartitionId, #[swift = "to"] node: NodeId, options: Timeo
 #[discardable]
 fn tune(change: Retune, options: Timeout) -> Tuning {}
 
-// --- Upgrades ---
+// --- Restarts and upgrades ---
+
+/// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member answers and
+/// every replica is up to date.
+///
+/// >>> problems = db.health()
+#[since = "9"]
+fn health(options: Timeout) -> Vec<String> {}
+
+/// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be stopped: every
+/// partition and the metadata group keep a quorum without it.
+///
+/// `Kind::NotFound` for an unknown id.
+///
+/// >>> reasons = db.ok_to_stop(db.status().node)
+/// >>> reasons[0]
+/// 'the metadata group would have no quorum'
+#[since = "9"]
+fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Vec<String> {}
+
+/// Returns the cluster's feature level, and the highest level that each member supports.
+///
+/// >>> status = db.upgrade_status()
+/// >>> all(member.supported == status.level for member in status.members)
+/// True
+#[since = "9"]
+fn upgrade_status(options: Timeout) -> UpgradeStatus {}
 
 /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor open the
 /// data. Calling it again changes nothing.

@@ -2595,6 +2595,73 @@ distkv_error *distkv_client_tune(const distkv_client *client,
 distkv_future *distkv_client_tune_async(const distkv_client *client, const distkv_options *options);
 
 /**
+ * Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member
+ * answers and every replica is up to date. Since API version 9.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
+ * with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_health_json(const distkv_client *client,
+                                        const distkv_options *options,
+                                        distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_health_json, with the same arguments. Since API version 9.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_health_json_async(const distkv_client *client,
+                                               const distkv_options *options);
+
+/**
+ * Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+ * stopped: every partition and the metadata group keep a quorum without it.
+ *
+ * DISTKV_NOT_FOUND for an unknown id. Since API version 9.
+ *
+ * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
+ * with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_ok_to_stop_json(const distkv_client *client,
+                                            const char *node,
+                                            const distkv_options *options,
+                                            distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_ok_to_stop_json, with the same arguments. Since API version 9.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_ok_to_stop_json_async(const distkv_client *client,
+                                                   const char *node,
+                                                   const distkv_options *options);
+
+/**
+ * Returns the cluster's feature level, and the highest level that each member supports. Since API version 9.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, {"level", "members": [{"id", "address", "supported"}]} (later
+ * versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_upgrade_status_json(const distkv_client *client,
+                                                const distkv_options *options,
+                                                distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_upgrade_status_json, with the same arguments. Since API version 9.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_upgrade_status_json_async(const distkv_client *client,
+                                                       const distkv_options *options);
+
+/**
  * Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
  * open the data. Calling it again changes nothing.
  *

@@ -245,6 +245,67 @@ public:
         });
     }
 
+    /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
+    /// member answers and every replica is up to date.
+    ///
+    /// distkv_client_health_json describes the arguments and the JSON.
+    result<std::string> health_json(time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_health_json(c_client(), given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> health_json_async(time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_health_json_async(c_client(), given);
+        });
+    }
+
+    /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+    /// stopped: every partition and the metadata group keep a quorum without it.
+    ///
+    /// errc::not_found for an unknown id.
+    ///
+    /// distkv_client_ok_to_stop_json describes the arguments and the JSON.
+    result<std::string> ok_to_stop_json(const std::string &node, time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_ok_to_stop_json(c_client(), to_name(node), given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> ok_to_stop_json_async(const std::string &node, time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_ok_to_stop_json_async(c_client(), to_name(node), given);
+        });
+    }
+
+    /// Returns the cluster's feature level, and the highest level that each member supports.
+    ///
+    /// distkv_client_upgrade_status_json describes the arguments and the JSON.
+    result<std::string> upgrade_status_json(time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_upgrade_status_json(c_client(), given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> upgrade_status_json_async(time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_upgrade_status_json_async(c_client(), given);
+        });
+    }
+
     /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join
     /// nor open the data. Calling it again changes nothing.
     ///

@@ -66,6 +66,7 @@ from ._reports import (
     BackupInfo,
     Grant,
     Member,
+    MemberLevel,
     Move,
     NodeLoad,
     PartitionStatus,
@@ -80,6 +81,7 @@ from ._reports import (
     ScalingStatus,
     SplitStatus,
     Status,
+    UpgradeStatus,
     UserInfo,
     # END GENERATED
 )
@@ -91,6 +93,7 @@ __all__ = [
     "BackupInfo",
     "Grant",
     "Member",
+    "MemberLevel",
     "Move",
     "NodeLoad",
     "PartitionStatus",
@@ -105,6 +108,7 @@ __all__ = [
     "ScalingStatus",
     "SplitStatus",
     "Status",
+    "UpgradeStatus",
     "UserInfo",
     # END GENERATED
     "CancelledError",

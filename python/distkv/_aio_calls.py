@@ -15,6 +15,7 @@ from ._reports import (
     ScalingPlan,
     ScalingStatus,
     Status,
+    UpgradeStatus,
 )
 from ._ring import Newcomer, Tuning
 from ._types import Duration, Size
@@ -130,6 +131,25 @@ class ForwardedMethods:
             max_dead_fraction=max_dead_fraction,
             timeout=timeout,
         )
+        return result
+
+    async def health(self, *, timeout: Duration | None = None) -> list[str]:
+        """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
+        member answers and every replica is up to date."""
+        result: list[str] = await self._client.health(timeout=timeout)
+        return result
+
+    async def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> list[str]:
+        """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+        stopped: every partition and the metadata group keep a quorum without it.
+
+        NotFoundError for an unknown id."""
+        result: list[str] = await self._client.ok_to_stop(node, timeout=timeout)
+        return result
+
+    async def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:
+        """Returns the cluster's feature level, and the highest level that each member supports."""
+        result: UpgradeStatus = await self._client.upgrade_status(timeout=timeout)
         return result
 
     async def finalize_upgrade(self, *, timeout: Duration | None = None) -> None:

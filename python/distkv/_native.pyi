@@ -23,6 +23,7 @@ from ._reports import (
     ScalingPlan,
     ScalingStatus,
     Status,
+    UpgradeStatus,
 )
 from ._reports import BackupInfo
 from ._ring import Newcomer, Tuning
@@ -902,6 +903,29 @@ class Client(MutableMapping[bytes, bytes]):
 
             >>> db.tune(moves_per_node=2, move_rate="64MiB", dead_node_timeout="5m").moves_per_node
             2
+        """
+    def health(self, *, timeout: Duration | None = None) -> list[str]:
+        """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
+        member answers and every replica is up to date.
+
+            >>> problems = db.health()
+        """
+    def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> list[str]:
+        """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+        stopped: every partition and the metadata group keep a quorum without it.
+
+        NotFoundError for an unknown id.
+
+            >>> reasons = db.ok_to_stop(db.status().node)
+            >>> reasons[0]
+            'the metadata group would have no quorum'
+        """
+    def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:
+        """Returns the cluster's feature level, and the highest level that each member supports.
+
+        >>> status = db.upgrade_status()
+        >>> all(member.supported == status.level for member in status.members)
+        True
         """
     def finalize_upgrade(self, *, timeout: Duration | None = None) -> None:
         """Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join

@@ -313,6 +313,28 @@ class AccessList:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MemberLevel:
+    """One member in an `UpgradeStatus`."""
+
+    id: str
+    """The member's id."""
+    address: str
+    """Its address."""
+    supported: int | None
+    """The highest level that it supports; `None` if it did not answer."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpgradeStatus:
+    """The feature level of a cluster, and the levels that its members support."""
+
+    level: int
+    """The level in force."""
+    members: tuple[MemberLevel, ...]
+    """Every member."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BackupInfo:
     """A summary of a complete backup."""
 

@@ -245,6 +245,66 @@ impl Client {
         })
     }
 
+    /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
+    /// member answers and every replica is up to date.
+    ///
+    ///     >>> problems = db.health()
+    #[pyo3(signature = (*, timeout=None))]
+    fn health<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.health(options);
+            self.call(py, start, |py, result| object(py, result))
+        })
+    }
+
+    /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+    /// stopped: every partition and the metadata group keep a quorum without it.
+    ///
+    /// NotFoundError for an unknown id.
+    ///
+    ///     >>> reasons = db.ok_to_stop(db.status().node)
+    ///     >>> reasons[0]
+    ///     'the metadata group would have no quorum'
+    #[pyo3(signature = (node, *, timeout=None))]
+    fn ok_to_stop<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = named::node)] node: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let node = raise(py, node.parse())?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.ok_to_stop(node, options);
+            self.call(py, start, |py, result| object(py, result))
+        })
+    }
+
+    /// Returns the cluster's feature level, and the highest level that each member supports.
+    ///
+    ///     >>> status = db.upgrade_status()
+    ///     >>> all(member.supported == status.level for member in status.members)
+    ///     True
+    #[pyo3(signature = (*, timeout=None))]
+    fn upgrade_status<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.upgrade_status(options);
+            self.call(py, start, |py, result| {
+                object(py, convert::record(py, "UpgradeStatus", &result)?)
+            })
+        })
+    }
+
     /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join
     /// nor open the data. Calling it again changes nothing.
     ///

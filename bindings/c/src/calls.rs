@@ -512,6 +512,138 @@ pub extern "C" fn distkv_client_tune_async(
     distkv_future::begin(start, convert::json)
 }
 
+/// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member
+/// answers and every replica is up to date. Since API version 9.
+///
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
+/// with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_health_json(
+    client: *const distkv_client,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.health(options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_health_json, with the same arguments. Since API version 9.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_health_json_async(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.health(options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
+/// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+/// stopped: every partition and the metadata group keep a quorum without it.
+///
+/// DISTKV_NOT_FOUND for an unknown id. Since API version 9.
+///
+/// @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
+/// with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_ok_to_stop_json(
+    client: *const distkv_client,
+    node: *const c_char,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let node = bytes::text(node, "node")?.parse()?;
+        let options = distkv_options::for_call(options);
+        Ok(client.ok_to_stop(node, options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_ok_to_stop_json, with the same arguments. Since API version 9.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_ok_to_stop_json_async(
+    client: *const distkv_client,
+    node: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let node = bytes::text(node, "node")?.parse()?;
+        let options = distkv_options::for_call(options);
+        Ok(client.ok_to_stop(node, options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
+/// Returns the cluster's feature level, and the highest level that each member supports. Since API version 9.
+///
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, {"level", "members": [{"id", "address", "supported"}]} (later
+/// versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_upgrade_status_json(
+    client: *const distkv_client,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.upgrade_status(options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_upgrade_status_json, with the same arguments. Since API version 9.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_upgrade_status_json_async(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.upgrade_status(options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
 /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
 /// open the data. Calling it again changes nothing.
 ///

@@ -172,6 +172,50 @@ impl ClientHandle {
         call(cancel, start).await.map(Export::export)
     }
 
+    /// Implements `health` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn health(
+        &self,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Vec<String>, CallError> {
+        let start = || {
+            let options = options.options()?;
+            Ok(self.client.health(options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `okToStop` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn ok_to_stop(
+        &self,
+        node: String,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Vec<String>, CallError> {
+        let start = || {
+            let node = node.parse()?;
+            let options = options.options()?;
+            Ok(self.client.ok_to_stop(node, options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `upgradeStatus` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn upgrade_status(
+        &self,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<UpgradeStatus, CallError> {
+        let start = || {
+            let options = options.options()?;
+            Ok(self.client.upgrade_status(options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
     /// Implements `finalizeUpgrade` of `Client`.
     #[uniffi::method(default(cancel = None))]
     pub async fn finalize_upgrade(
@@ -924,6 +968,42 @@ pub struct AccessList {
 impl Export<AccessList> for api::AccessList {
     fn export(self) -> AccessList {
         AccessList { users: self.users.export(), roles: self.roles.export() }
+    }
+}
+
+/// One member in an `UpgradeStatus`.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct MemberLevel {
+    /// The member's id.
+    pub id: String,
+    /// Its address.
+    pub address: String,
+    /// The highest level that it supports; `null` if it did not answer.
+    pub supported: Option<i64>,
+}
+
+impl Export<MemberLevel> for api::MemberLevel {
+    fn export(self) -> MemberLevel {
+        MemberLevel {
+            id: self.id.export(),
+            address: self.address.export(),
+            supported: self.supported.export(),
+        }
+    }
+}
+
+/// The feature level of a cluster, and the levels that its members support.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct UpgradeStatus {
+    /// The level in force.
+    pub level: i64,
+    /// Every member.
+    pub members: Vec<MemberLevel>,
+}
+
+impl Export<UpgradeStatus> for api::UpgradeStatus {
+    fn export(self) -> UpgradeStatus {
+        UpgradeStatus { level: self.level.export(), members: self.members.export() }
     }
 }
 

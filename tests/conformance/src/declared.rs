@@ -19,6 +19,9 @@ pub const NAMES: &[&str] = &[
     "remove",
     "transfer",
     "tune",
+    "health",
+    "ok_to_stop",
+    "upgrade_status",
     "finalize_upgrade",
     "scaling",
     "rescale",
@@ -91,6 +94,16 @@ pub enum Declared {
         paused: Option<bool>,
         dead_node_timeout_ms: Option<u64>,
         max_dead_fraction: Option<f64>,
+        timeout_ms: Option<u64>,
+    },
+    Health {
+        timeout_ms: Option<u64>,
+    },
+    OkToStop {
+        node: String,
+        timeout_ms: Option<u64>,
+    },
+    UpgradeStatus {
         timeout_ms: Option<u64>,
     },
     FinalizeUpgrade {
@@ -230,6 +243,19 @@ impl Declared {
                 };
                 let options = within(timeout_ms);
                 Call::of(client.tune(change, options), value)
+            }
+            Declared::Health { timeout_ms } => {
+                let options = within(timeout_ms);
+                Call::of(client.health(options), value)
+            }
+            Declared::OkToStop { node, timeout_ms } => {
+                let node = node.parse()?;
+                let options = within(timeout_ms);
+                Call::of(client.ok_to_stop(node, options), value)
+            }
+            Declared::UpgradeStatus { timeout_ms } => {
+                let options = within(timeout_ms);
+                Call::of(client.upgrade_status(options), value)
             }
             Declared::FinalizeUpgrade { timeout_ms } => {
                 let options = within(timeout_ms);

@@ -129,6 +129,40 @@ static void call_tune(struct call *call)
     }
 }
 
+static void call_health(struct call *call)
+{
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_health_json_async(call->client, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_health_json(call->client, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
+static void call_ok_to_stop(struct call *call)
+{
+    const char *node = text(call, "node");
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_ok_to_stop_json_async(call->client, node, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_ok_to_stop_json(call->client, node, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
+static void call_upgrade_status(struct call *call)
+{
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_upgrade_status_json_async(call->client, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_upgrade_status_json(call->client, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
 static void call_finalize_upgrade(struct call *call)
 {
     if (ready(call) && call->begun) {
@@ -315,6 +349,9 @@ const struct verb declared_verbs[] = {
     {"remove", CLIENT, call_remove, true},
     {"transfer", CLIENT, call_transfer, true},
     {"tune", CLIENT, call_tune, true},
+    {"health", CLIENT, call_health, true},
+    {"ok_to_stop", CLIENT, call_ok_to_stop, true},
+    {"upgrade_status", CLIENT, call_upgrade_status, true},
     {"finalize_upgrade", CLIENT, call_finalize_upgrade, true},
     {"scaling", CLIENT, call_scaling, true},
     {"rescale", CLIENT, call_rescale, true},

@@ -343,6 +343,25 @@ private:
                    [&] { return db.tune_async(options); }, report);
             return true;
         }
+        if (verb_ == "health") {
+            const auto options = with_.timeout();
+            either([&] { return db.health_json(options); },
+                   [&] { return db.health_json_async(options); }, report);
+            return true;
+        }
+        if (verb_ == "ok_to_stop") {
+            const auto node = with_.argument<std::string>("node");
+            const auto options = with_.timeout();
+            either([&] { return db.ok_to_stop_json(node, options); },
+                   [&] { return db.ok_to_stop_json_async(node, options); }, report);
+            return true;
+        }
+        if (verb_ == "upgrade_status") {
+            const auto options = with_.timeout();
+            either([&] { return db.upgrade_status_json(options); },
+                   [&] { return db.upgrade_status_json_async(options); }, report);
+            return true;
+        }
         if (verb_ == "finalize_upgrade") {
             const auto options = with_.timeout();
             either([&] { return db.finalize_upgrade(options); },

@@ -159,6 +159,37 @@ extension Client {
         return Tuning(result)
     }
 
+    /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
+    /// member answers and every replica is up to date.
+    public func health(timeout: Duration? = nil) async throws -> [String] {
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.health(options: options, cancel: $0)
+        }
+        return result
+    }
+
+    /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+    /// stopped: every partition and the metadata group keep a quorum without it.
+    ///
+    /// `notFound` for an unknown id.
+    public func okToStop(_ node: String, timeout: Duration? = nil) async throws -> [String] {
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.okToStop(node: node, options: options, cancel: $0)
+        }
+        return result
+    }
+
+    /// Returns the cluster's feature level, and the highest level that each member supports.
+    public func upgradeStatus(timeout: Duration? = nil) async throws -> UpgradeStatus {
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.upgradeStatus(options: options, cancel: $0)
+        }
+        return UpgradeStatus(result)
+    }
+
     /// Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join
     /// nor open the data. Calling it again changes nothing.
     ///
@@ -698,6 +729,35 @@ public struct ScalingPlan: Sendable, Hashable {
     init(_ record: DistkvFFI.ScalingPlan) {
         plan = Plan(record.plan)
         splits = record.splits.map { PlannedSplit($0) }
+    }
+}
+
+/// One member in an `UpgradeStatus`.
+public struct MemberLevel: Sendable, Hashable {
+    /// The member's id.
+    public let id: String
+    /// Its address.
+    public let address: String
+    /// The highest level that it supports; `nil` if it did not answer.
+    public let supported: Int?
+
+    init(_ record: DistkvFFI.MemberLevel) {
+        id = record.id
+        address = record.address
+        supported = record.supported.map { Int($0) }
+    }
+}
+
+/// The feature level of a cluster, and the levels that its members support.
+public struct UpgradeStatus: Sendable, Hashable {
+    /// The level in force.
+    public let level: Int
+    /// Every member.
+    public let members: [MemberLevel]
+
+    init(_ record: DistkvFFI.UpgradeStatus) {
+        level = Int(record.level)
+        members = record.members.map { MemberLevel($0) }
     }
 }
 

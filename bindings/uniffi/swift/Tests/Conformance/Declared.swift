@@ -150,6 +150,43 @@ extension Client {
                 )
                 return .result(result)
             }
+        case "health":
+            let timeout = try given.time("timeout_ms")
+            if count == 0 {
+                return {
+                    let result: Any = try await self.health()
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.health(timeout: timeout)
+                return .result(result)
+            }
+        case "ok_to_stop":
+            let node = try given.need("node", given.text("node"))
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.okToStop(node)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.okToStop(node, timeout: timeout)
+                return .result(result)
+            }
+        case "upgrade_status":
+            let timeout = try given.time("timeout_ms")
+            if count == 0 {
+                return {
+                    let result: Any = try await self.upgradeStatus()
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.upgradeStatus(timeout: timeout)
+                return .result(result)
+            }
         case "finalize_upgrade":
             let timeout = try given.time("timeout_ms")
             if count == 0 {

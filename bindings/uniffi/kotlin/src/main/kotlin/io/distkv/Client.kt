@@ -438,6 +438,31 @@ public class Client internal constructor(
     }
 
     /**
+     * Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
+     * member answers and every replica is up to date.
+     */
+    public suspend fun health(timeout: Duration? = null): List<String> = awaited {
+        handle.health(changing(timeout))
+    }
+
+    /**
+     * Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
+     * stopped: every partition and the metadata group keep a quorum without it.
+     *
+     * [DistkvException.NotFound] for an unknown id.
+     */
+    public suspend fun okToStop(node: String, timeout: Duration? = null): List<String> = awaited {
+        handle.okToStop(node, changing(timeout))
+    }
+
+    /**
+     * Returns the cluster's feature level, and the highest level that each member supports.
+     */
+    public suspend fun upgradeStatus(timeout: Duration? = null): UpgradeStatus = awaited {
+        handle.upgradeStatus(changing(timeout))
+    }
+
+    /**
      * Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join nor
      * open the data. Calling it again changes nothing.
      *

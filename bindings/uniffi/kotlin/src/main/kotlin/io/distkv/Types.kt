@@ -72,6 +72,12 @@ public typealias UserInfo = io.distkv.ffi.UserInfo
 /** All users and roles, built-in ones included. */
 public typealias AccessList = io.distkv.ffi.AccessList
 
+/** One member in an `UpgradeStatus`. */
+public typealias MemberLevel = io.distkv.ffi.MemberLevel
+
+/** The feature level of a cluster, and the levels that its members support. */
+public typealias UpgradeStatus = io.distkv.ffi.UpgradeStatus
+
 /** A summary of a complete backup. */
 public typealias BackupInfo = io.distkv.ffi.BackupInfo
 // END GENERATED
