@@ -170,9 +170,9 @@ fn tune(change: Retune, options: Timeout) -> Tuning {}
 /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member answers and
 /// every replica is up to date.
 ///
-/// >>> problems = db.health()
+/// >>> healthy = db.health().ok
 #[since = "9"]
-fn health(options: Timeout) -> Vec<String> {}
+fn health(options: Timeout) -> Problems {}
 
 /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be stopped: every
 /// partition and the metadata group keep a quorum without it.
@@ -180,10 +180,10 @@ fn health(options: Timeout) -> Vec<String> {}
 /// `Kind::NotFound` for an unknown id.
 ///
 /// >>> reasons = db.ok_to_stop(db.status().node)
-/// >>> reasons[0]
-/// 'the metadata group would have no quorum'
+/// >>> reasons.ok, reasons[0]
+/// (False, 'the metadata group would have no quorum')
 #[since = "9"]
-fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Vec<String> {}
+fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Problems {}
 
 /// Returns the cluster's feature level, and the highest level that each member supports.
 ///

@@ -60,6 +60,7 @@ from ._native import (
     restore,
     verify_backup,
 )
+from ._problems import Problems
 from ._reports import (
     # BEGIN GENERATED: python_imports
     AccessList,
@@ -132,6 +133,7 @@ __all__ = [
     "NotFoundError",
     "OverloadedError",
     "PermissionDeniedError",
+    "Problems",
     "Scan",
     "SessionExpiredError",
     "StorageFullError",

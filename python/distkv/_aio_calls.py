@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
+from ._problems import Problems
 from ._reports import (
     AccessList,
     Member,
@@ -133,18 +134,18 @@ class ForwardedMethods:
         )
         return result
 
-    async def health(self, *, timeout: Duration | None = None) -> list[str]:
+    async def health(self, *, timeout: Duration | None = None) -> Problems:
         """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
         member answers and every replica is up to date."""
-        result: list[str] = await self._client.health(timeout=timeout)
+        result: Problems = await self._client.health(timeout=timeout)
         return result
 
-    async def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> list[str]:
+    async def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Problems:
         """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
         stopped: every partition and the metadata group keep a quorum without it.
 
         NotFoundError for an unknown id."""
-        result: list[str] = await self._client.ok_to_stop(node, timeout=timeout)
+        result: Problems = await self._client.ok_to_stop(node, timeout=timeout)
         return result
 
     async def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:

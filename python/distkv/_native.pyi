@@ -14,6 +14,7 @@ from ._aio_coordination import Lease as _AsyncLease
 from ._aio_coordination import Lock as _AsyncLock
 from ._coordination import Fence, Ttl
 from ._entry import Entry
+from ._problems import Problems
 from ._reports import (
     AccessList,
     Member,
@@ -904,21 +905,21 @@ class Client(MutableMapping[bytes, bytes]):
             >>> db.tune(moves_per_node=2, move_rate="64MiB", dead_node_timeout="5m").moves_per_node
             2
         """
-    def health(self, *, timeout: Duration | None = None) -> list[str]:
+    def health(self, *, timeout: Duration | None = None) -> Problems:
         """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
         member answers and every replica is up to date.
 
-            >>> problems = db.health()
+            >>> healthy = db.health().ok
         """
-    def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> list[str]:
+    def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Problems:
         """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
         stopped: every partition and the metadata group keep a quorum without it.
 
         NotFoundError for an unknown id.
 
             >>> reasons = db.ok_to_stop(db.status().node)
-            >>> reasons[0]
-            'the metadata group would have no quorum'
+            >>> reasons.ok, reasons[0]
+            (False, 'the metadata group would have no quorum')
         """
     def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:
         """Returns the cluster's feature level, and the highest level that each member supports.

@@ -248,7 +248,7 @@ impl Client {
     /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
     /// member answers and every replica is up to date.
     ///
-    ///     >>> problems = db.health()
+    ///     >>> healthy = db.health().ok
     #[pyo3(signature = (*, timeout=None))]
     fn health<'py>(
         &self,
@@ -258,7 +258,7 @@ impl Client {
         guard(py, || {
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.health(options);
-            self.call(py, start, |py, result| object(py, result))
+            self.call(py, start, convert::problems)
         })
     }
 
@@ -268,8 +268,8 @@ impl Client {
     /// NotFoundError for an unknown id.
     ///
     ///     >>> reasons = db.ok_to_stop(db.status().node)
-    ///     >>> reasons[0]
-    ///     'the metadata group would have no quorum'
+    ///     >>> reasons.ok, reasons[0]
+    ///     (False, 'the metadata group would have no quorum')
     #[pyo3(signature = (node, *, timeout=None))]
     fn ok_to_stop<'py>(
         &self,
@@ -281,7 +281,7 @@ impl Client {
             let node = raise(py, node.parse())?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.ok_to_stop(node, options);
-            self.call(py, start, |py, result| object(py, result))
+            self.call(py, start, convert::problems)
         })
     }
 

@@ -287,3 +287,9 @@ pub fn record<'py>(
     })?;
     DECODE.import(py, "distkv._records", "decode")?.call1((class, json))
 }
+
+/// The result of a check, as `distkv.Problems`.
+pub fn problems(py: Python<'_>, problems: Vec<String>) -> PyResult<Py<PyAny>> {
+    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    Ok(CLASS.import(py, "distkv._problems", "Problems")?.call1((problems,))?.unbind())
+}

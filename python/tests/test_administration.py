@@ -209,3 +209,11 @@ def test_a_partition_is_led_where_it_was_transferred_to(nodes: list[distkv.Node]
             for node in nodes:
                 db.transfer(partition, node.id, timeout=30)
         until(lambda: sum(load.leaders for load in db.ring().nodes) == PARTITIONS, db.ring())
+
+
+def test_a_failed_check_is_never_true(db: distkv.Client) -> None:
+    reasons = db.ok_to_stop(db.status().node)
+    assert not reasons.ok
+    assert distkv.Problems().ok
+    with pytest.raises(TypeError, match=r"use `\.ok`"):
+        bool(reasons)
