@@ -1091,6 +1091,8 @@ distkv_future *distkv_client_delete_async(const distkv_client *client,
  * so they expire. Other clients and the in-process node are unaffected. Closing twice is not an error; a second
  * close waits for the first, except inside a callback.
  *
+ * A client from distkv_client_open_store then closes its node, and returns the result of distkv_node_close.
+ *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
  */
 distkv_error *distkv_client_close(const distkv_client *client);
@@ -1220,6 +1222,27 @@ distkv_error *distkv_scan_close(const distkv_scan *scan);
  * nothing; neither does a scan created before a fork, in the child. No other thread may be using the handle.
  */
 void distkv_scan_free(distkv_scan *scan);
+
+/**
+ * Opens a store in a directory: a node in this process, and a client over it. Closing or freeing the client stops
+ * the node. Unless the listen address is set, the node serves only this OS user. Since API version 9.
+ *
+ * @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
+ *                 for the call.
+ * @param options  The node's settings, NULL for the defaults. Read during the call only.
+ * @param client   Receives the client, NULL on failure. Free it with distkv_client_free.
+ * @return As distkv_node_open. Thread-safe.
+ */
+distkv_error *distkv_client_open_store(const char *data_dir,
+                                       const distkv_options *options,
+                                       distkv_client **client);
+
+/**
+ * Asynchronous form of distkv_client_open_store, with the same arguments. Since API version 9.
+ *
+ * @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_open_store_async(const char *data_dir, const distkv_options *options);
 
 /**
  * Opens a store that other processes of this machine may open in the same way, and blocks until it serves. One

@@ -2,8 +2,7 @@
 /// distkv for C++17 and later: a strongly consistent, distributed key-value store inside the process that uses it. All
 /// of it is in headers, over the C interface (distkv.h) and its library.
 ///
-///     auto node = distkv::node::open().value();
-///     auto client = node.client().value();
+///     auto client = distkv::client::open("data").value();
 ///     client.put("city", "Vienna").value();
 ///     std::cout << *client.get("city").value() << '\n';
 ///

@@ -62,6 +62,23 @@ public:
         });
     }
 
+    /// Opens a store in a directory: a node in this process, and a client over it. Closing or destroying the client
+    /// stops the node. `named` sets node options by name. Unless "listen" is set, the node serves only this OS user.
+    static result<client> open(const std::string &data_dir, const named_settings &named = {})
+    {
+        distkv_client *opened = nullptr;
+        distkv_error *failure = detail::settings(time_limit{}, named).call([&](const distkv_options *settings) {
+            return distkv_client_open_store(data_dir.c_str(), settings, &opened);
+        });
+        return detail::outcome(failure, client(opened));
+    }
+    static future<client> open_async(const std::string &data_dir, const named_settings &named = {})
+    {
+        return detail::begin(detail::settings(time_limit{}, named), take_client, [&](const distkv_options *settings) {
+            return distkv_client_open_store_async(data_dir.c_str(), settings);
+        });
+    }
+
     /// Opens a store that other processes of this machine may open in the same way. One of them runs the node, and
     /// another takes over when it ends. `named` sets node options by name.
     static result<client> open_shared(const std::string &data_dir, const named_settings &named = {})

@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use std::ptr;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
-use kvcore::api::{Client, Entry, Op, Result, Revision};
+use kvcore::api::{Client, Entry, Node, Op, Result, Revision};
 
 use crate::bytes::{distkv_bytes, distkv_slice};
 use crate::error::distkv_error;
@@ -16,15 +16,24 @@ use crate::{bytes, guard, handles, version};
 
 /// A client for key-value operations, through an in-process node or over the network. May be used from any
 /// number of threads at once.
-pub struct distkv_client(Slot<Client>);
+pub struct distkv_client {
+    client: Slot<Client>,
+    /// The node that was opened with the client, and is closed with it.
+    node: Option<Slot<Node>>,
+}
 
 impl distkv_client {
     pub(crate) fn new(client: Client) -> Result<distkv_client> {
-        Slot::new("client", client).map(distkv_client)
+        Ok(distkv_client { client: Slot::new("client", client)?, node: None })
+    }
+
+    pub(crate) fn owning(node: Node) -> Result<distkv_client> {
+        let client = Slot::new("client", node.client()?)?;
+        Ok(distkv_client { client, node: Some(Slot::new("client", node)?) })
     }
 
     pub(crate) fn get(client: *const distkv_client) -> Result<Client> {
-        handles::look(client, "client", |client| client.0.get())
+        handles::look(client, "client", |handle| handle.client.get())
     }
 }
 
@@ -238,10 +247,17 @@ fn delete(
 /// so they expire. Other clients and the in-process node are unaffected. Closing twice is not an error; a second
 /// close waits for the first, except inside a callback.
 ///
+/// A client from distkv_client_open_store then closes its node, and returns the result of distkv_node_close.
+///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut distkv_error {
-    guard::call(|| handles::look(client, "client", |client| client.0.close_anywhere(close)))
+    guard::call(|| {
+        handles::look(client, "client", |handle| {
+            handle.client.close_anywhere(close)?;
+            handle.node.as_ref().map_or(Ok(()), |node| node.close(|node| node.close()))
+        })
+    })
 }
 
 /// Frees a client, and closes it first if it is still open. NULL does nothing; neither does a client created
@@ -249,8 +265,11 @@ pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut dist
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_free(client: *mut distkv_client) {
     guard::answer((), || {
-        if let Some(client) = handles::take_back(client) {
-            client.0.end(close);
+        if let Some(handle) = handles::take_back(client) {
+            handle.client.end(close);
+            if let Some(node) = handle.node {
+                node.end(|node| node.close());
+            }
         }
     });
 }

@@ -45,7 +45,7 @@ pub mod client;
 pub mod update;
 
 pub mod scan;
-mod shared;
+mod store;
 
 pub mod answers;
 

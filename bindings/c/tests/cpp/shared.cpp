@@ -1,4 +1,4 @@
-// A shared store outlives its first host. Runs in an empty directory.
+// A store ends with its client, and a shared store outlives its first host. Runs in an empty directory.
 
 #include <chrono>
 #include <exception>
@@ -11,6 +11,20 @@
 namespace {
 
 constexpr std::chrono::seconds timeout(60);
+
+void reopen()
+{
+    distkv_client *unused = nullptr;
+    NULL_NAMED("data_dir", distkv_client_open_store(nullptr, nullptr, &unused));
+    NULL_NAMED("client", distkv_client_open_store("own", nullptr, nullptr));
+
+    auto first = distkv::client::open("own", {{"partitions", "1"}}).value();
+    CHECK(first.increment("runs", 1, timeout).value() == 1);
+    CHECK(!distkv::client::open("own").ok());
+    first.close().value();
+    CHECK(distkv::client::open_async("own").get().value().increment("runs", 1, timeout).value() == 2);
+    CHECK(distkv::client::open("own").value().increment("runs", 1, timeout).value() == 3);
+}
 
 void run()
 {
@@ -31,6 +45,7 @@ void run()
 int main()
 {
     try {
+        reopen();
         run();
     } catch (const std::exception &error) {
         expect_failed(__FILE__, __LINE__, "run", error.what());

@@ -1,0 +1,97 @@
+//! Exports that open a client on a data directory.
+#![allow(unsafe_code, reason = "exports are `no_mangle`")]
+
+use std::ffi::c_char;
+use std::ptr;
+
+use kvcore::api::{Client, Node, Op, Result, Settings};
+
+use crate::client::distkv_client;
+use crate::error::distkv_error;
+use crate::future::distkv_future;
+use crate::handles::Out;
+use crate::options::distkv_options;
+use crate::{bytes, guard, handles};
+
+/// Opens a store in a directory: a node in this process, and a client over it. Closing or freeing the client stops
+/// the node. Unless the listen address is set, the node serves only this OS user. Since API version 9.
+///
+/// @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
+///                 for the call.
+/// @param options  The node's settings, NULL for the defaults. Read during the call only.
+/// @param client   Receives the client, NULL on failure. Free it with distkv_client_free.
+/// @return As distkv_node_open. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_open_store(
+    data_dir: *const c_char,
+    options: *const distkv_options,
+    client: *mut *mut distkv_client,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::required(client, "client", ptr::null_mut())?;
+        let node = guard::wait(|| start_node(data_dir, options))?;
+        out.set(handles::give(distkv_client::owning(node)?));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_open_store, with the same arguments. Since API version 9.
+///
+/// @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_open_store_async(
+    data_dir: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| start_node(data_dir, options), distkv_client::owning)
+}
+
+fn start_node(data_dir: *const c_char, options: *const distkv_options) -> Result<Op<Node>> {
+    settings(data_dir, options)?.store_config().map(Node::start_with)
+}
+
+/// Opens a store that other processes of this machine may open in the same way, and blocks until it serves. One
+/// of them runs the node, and another takes over when that one closes its client or dies. Unless the listen
+/// address is set, the node serves only this OS user. Since API version 7.
+///
+/// @param data_dir The directory, which is created if it is missing. NUL-terminated; need not be UTF-8. Borrowed
+///                 for the call.
+/// @param options  The node's settings, which apply while this process runs it; NULL for the defaults. Read
+///                 during the call only.
+/// @param client   Receives the client, NULL on failure. Free it with distkv_client_free.
+/// @return NULL, or DISTKV_INVALID_ARGUMENT (such as a directory that is open and not shared), DISTKV_UNAVAILABLE
+/// (the host did not answer within the start timeout), or another error of distkv_node_open. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_open_shared(
+    data_dir: *const c_char,
+    options: *const distkv_options,
+    client: *mut *mut distkv_client,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::required(client, "client", ptr::null_mut())?;
+        let opened = guard::wait(|| open_shared(data_dir, options))?;
+        out.set(handles::give(distkv_client::new(opened)?));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_open_shared, with the same arguments. Since API version 7.
+///
+/// @return A future, never NULL; distkv_future_get_client returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_open_shared_async(
+    data_dir: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| open_shared(data_dir, options), distkv_client::new)
+}
+
+fn open_shared(data_dir: *const c_char, options: *const distkv_options) -> Result<Op<Client>> {
+    Ok(settings(data_dir, options)?.open_shared())
+}
+
+fn settings(data_dir: *const c_char, options: *const distkv_options) -> Result<Settings> {
+    let mut settings = distkv_options::for_client(options);
+    settings.set("data_dir", bytes::path(data_dir, "data_dir")?)?;
+    Ok(settings)
+}
