@@ -19,6 +19,9 @@ use crate::types::{Error, Kind, Result};
 const LIST_BYTES: usize = 32 * 1024 * 1024;
 /// A message of up to this size cannot exceed that.
 const SMALL: usize = 64 * 1024;
+/// The strings in the lists of one message, without nested ones. No call takes nearly so many keys, and decoding a
+/// million would hold up a thread for tens of milliseconds.
+const STRINGS: usize = 64 * 1024;
 /// Prost's limit on nested messages.
 const DEPTH: u32 = 100;
 
@@ -64,6 +67,7 @@ pub(in crate::rpc) fn check<M: Schema>(encoded: &[u8]) -> Result<()> {
 /// Adds the memory for the lists of a message to `total`.
 fn measure(mut rest: &[u8], fields: fn(u32) -> Field, depth: u32, total: &mut usize) -> Result<()> {
     let depth = depth.checked_sub(1).ok_or_else(|| malformed("too deeply nested"))?;
+    let mut strings = 0;
     while !rest.is_empty() {
         let (tag, wire_type) = decode_key(&mut rest).map_err(malformed)?;
         let content = if wire_type == WireType::LengthDelimited {
@@ -81,11 +85,14 @@ fn measure(mut rest: &[u8], fields: fn(u32) -> Field, depth: u32, total: &mut us
                 *total += bytes;
                 measure(content, inner, depth, total)?;
             }
-            Field::Strings => *total += size_of::<Bytes>(),
+            Field::Strings => {
+                *total += size_of::<Bytes>();
+                strings += 1;
+            }
             // A packed number takes at least one byte.
             Field::Numbers => *total += size_of::<u64>() * content.len().max(1),
         }
-        if *total > LIST_BYTES {
+        if *total > LIST_BYTES || strings > STRINGS {
             return Err(Error::new(
                 Kind::TooLarge,
                 "the request has too many items; send fewer at once",
@@ -135,7 +142,7 @@ mod tests {
 
     #[test]
     fn too_many_items_are_refused_in_lists_of_every_kind() {
-        let (first, second) = ([0x0a, 0].repeat(1_100_000), [0x12, 0].repeat(1_100_000));
+        let (first, second) = ([0x0a, 0].repeat(STRINGS + 1), [0x12, 0].repeat(1_100_000));
         let packed = message::Quiesced { awake: vec![0; 5_000_000] }.encode_to_vec();
         for refused in [
             decode::<message::WriteRequest>(second.into()).map(drop),
