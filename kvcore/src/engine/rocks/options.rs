@@ -7,7 +7,7 @@ use rocksdb::{
 
 use super::backlog::STALL;
 use crate::engine::Family;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Kind, Result, limits};
 
 pub(super) const MIB: usize = 1024 * 1024;
 
@@ -33,6 +33,9 @@ const SLOWED_BYTES: usize = 16 * MIB;
 /// flush. Flushes are the smaller part by far, so they never wait long.
 const REFILL_MICROSECONDS: i64 = 100_000;
 const FAIRNESS: i32 = 10;
+
+/// The crate has no setter for this option. A test checks that RocksDB knows it.
+const COUNT_INDEX: &str = "target_file_size_is_upper_bound=true";
 
 /// What can be chosen about a [`RocksEngine`](super::RocksEngine).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -216,7 +219,9 @@ fn families(
 
 /// One column family, with tables in memory of that size.
 fn family_of(table_bytes: usize, files: &BlockBasedOptions) -> Options {
-    let mut options = Options::default();
+    // A compaction holds a file's index in memory, so that counts towards the size at which the file ends.
+    let options = Options::default().get_options_from_string(COUNT_INDEX);
+    let mut options = options.unwrap_or_default();
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(table_bytes);
     options.set_max_write_buffer_number(TABLES as i32);
@@ -240,9 +245,38 @@ fn files() -> BlockBasedOptions {
     files.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     files.set_partition_filters(true);
     files.set_pin_top_level_index_and_filter(true);
+    // A long key fills a block, so it has its own index entry. Without prefix compression and room for several such
+    // entries in a piece, both levels of the index would repeat every key, and the top level stays in memory.
+    files.set_index_block_restart_interval(16);
+    files.set_metadata_block_size(2 * limits::KEY_BYTES);
     files
 }
 
 fn clamp(value: u32) -> i32 {
     i32::try_from(value).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::DB;
+
+    use super::*;
+
+    #[test]
+    fn the_index_of_long_keys_is_much_smaller_than_the_keys() {
+        assert!(Options::default().get_options_from_string(COUNT_INDEX).is_ok());
+        for length in [4000, limits::KEY_BYTES] {
+            let (directory, cache) = (tempfile::tempdir().unwrap(), Cache::new_lru_cache(64 * MIB));
+            let families = families(16 * MIB, &cache, |_| ());
+            let database =
+                DB::open_cf_descriptors(&of_inspection().0, &directory, families).unwrap();
+            let data = database.cf_handle(name(Family::Data)).unwrap();
+            for n in 0..8 * MIB / length {
+                database.put_cf(&data, format!("{n:0length$}"), "").unwrap();
+            }
+            database.flush_cf(&data).unwrap();
+            let pinned = cache.get_pinned_usage();
+            assert!((1..2 * MIB).contains(&pinned), "{pinned} bytes for 8 MiB of keys");
+        }
+    }
 }

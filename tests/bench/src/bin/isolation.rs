@@ -41,6 +41,8 @@ enum Caller {
     TooManyItems,
     /// Commits 10,000 deletes from each of many clients, and closes them.
     ClosedClients,
+    /// Writes keys of 16 KB that differ only at the end.
+    LongKeys,
     /// A read-only user that watches ever new prefixes.
     Subscriptions,
     /// A read-only user that runs slow transactions over the light user's keys.
@@ -132,8 +134,14 @@ impl Run {
             settings
         };
         let light = user("light", "readwrite").connect(&nodes[0].address).wait().unwrap();
-        let heavy =
-            user("heavy", if matches!(caller, Caller::ClosedClients) { "write" } else { "read" });
+        let heavy = user(
+            "heavy",
+            if matches!(caller, Caller::ClosedClients | Caller::LongKeys) {
+                "write"
+            } else {
+                "read"
+            },
+        );
         let address = nodes[0].address.clone();
         (Run { caller, address, light, heavy, calls: 0.into(), failed: 0.into() }, nodes)
     }
@@ -190,7 +198,7 @@ impl Run {
         let open = parking_lot::Mutex::new(Vec::new());
         let at_once = match self.caller {
             Caller::UnreadWatches | Caller::TooManyItems | Caller::ClosedClients => 1,
-            Caller::Subscriptions | Caller::Reservations => 4,
+            Caller::LongKeys | Caller::Subscriptions | Caller::Reservations => 4,
             Caller::Watchers => 100,
         };
         let call = async |n: u64| -> Outcome {
@@ -212,6 +220,11 @@ impl Run {
                 Caller::ClosedClients => {
                     let deletes = vec![Change::Delete { key: "app/x".into() }; 10_000];
                     connect().await?.commit(Vec::new(), deletes, CallOptions::default()).await?;
+                }
+                Caller::LongKeys => {
+                    client
+                        .put(format!("app/{n:016000}").into(), Bytes::new(), CallOptions::default())
+                        .await?;
                 }
                 Caller::Subscriptions => {
                     client.watch(WatchOptions::prefix(format!("app/{n:04000}"))).await?;
