@@ -5,7 +5,7 @@ use std::ffi::c_char;
 use std::ptr;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
-use kvcore::api::{Client, Entry, Node, Op, Result, Revision};
+use kvcore::api::{Client, Entry, Node, Op, Result, Revision, may_wait};
 
 use crate::bytes::{distkv_bytes, distkv_slice};
 use crate::error::distkv_error;
@@ -247,13 +247,17 @@ fn delete(
 /// so they expire. Other clients and the in-process node are unaffected. Closing twice is not an error; a second
 /// close waits for the first, except inside a callback.
 ///
-/// A client from distkv_client_open_store then closes its node, and returns the result of distkv_node_close.
+/// Only a client from distkv_client_open_store also closes its node, and returns the result of distkv_node_close.
+/// Inside a callback it stays open and returns DISTKV_WOULD_DEADLOCK.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_close(client: *const distkv_client) -> *mut distkv_error {
     guard::call(|| {
         handles::look(client, "client", |handle| {
+            if handle.node.is_some() {
+                may_wait()?;
+            }
             handle.client.close_anywhere(close)?;
             handle.node.as_ref().map_or(Ok(()), |node| node.close(|node| node.close()))
         })

@@ -21,6 +21,11 @@ void reopen()
     auto first = distkv::client::open("own", {{"partitions", "1"}}).value();
     CHECK(first.increment("runs", 1, timeout).value() == 1);
     CHECK(!distkv::client::open("own").ok());
+    auto close_in_callback = [&first](auto) {
+        CHECK(!first.close().ok());
+        return std::string("value");
+    };
+    first.update_async("key", close_in_callback, timeout).get().value();
     first.close().value();
     CHECK(distkv::client::open_async("own").get().value().increment("runs", 1, timeout).value() == 2);
     CHECK(distkv::client::open("own").value().increment("runs", 1, timeout).value() == 3);
