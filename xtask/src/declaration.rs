@@ -1,6 +1,6 @@
 //! Reads `bindings/api.rs`, and the core's structs that it names, into the values that templates use.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use syn::{FnArg, Item, ItemFn, ItemStruct, Pat, ReturnType};
@@ -76,6 +76,10 @@ pub fn parse(tree: &Tree, text: &str) -> Result<Api> {
         };
         added.map_err(|error| format!("`{name}`: {error}"))?;
     }
+    let mut names = BTreeSet::new();
+    if let Some(repeated) = calls.iter().find(|call| !names.insert(&call.name)) {
+        return Err(format!("`{}` is declared twice", repeated.name).into());
+    }
     Ok(Api { c_api_version, calls, records })
 }
 
@@ -112,6 +116,14 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
     }
     if options.is_none() && !names.is_empty() {
         return Err("its last argument must be `options`".into());
+    }
+
+    let in_cpp = layers.get("cpp").into_iter().flatten().flat_map(|argument| &argument.params);
+    if !in_cpp.map(|param| param.contains(" = ")).is_sorted() {
+        return Err("arguments with a default must follow those without".into());
+    }
+    if given.get("kotlin_class").is_some_and(|class| class != "Partitions") {
+        return Err("`kotlin_class` can only be \"Partitions\"".into());
     }
 
     let result = types.value(match &item.sig.output {
@@ -163,6 +175,9 @@ fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Re
     let fields = found.fields.iter().map(|one| field(one, types)).collect::<Result<_>>()?;
     types.add_record(&name, &core);
     let by_hand = given.remove("by_hand").unwrap_or_default();
+    if !by_hand.split_whitespace().all(|layer| ["python", "uniffi", "swift"].contains(&layer)) {
+        return Err("`by_hand` can only list python, uniffi and swift".into());
+    }
     Ok(Record { name, core, doc: doc(&found.attrs), by_hand, fields })
 }
 
@@ -198,6 +213,13 @@ mod tests {
             (r#"#[discard] fn a() {}"#, "unknown attribute `discard`"),
             (r#"/** A. */ #[since = "1"] fn a(b: Blob) {}"#, "unknown type `Blob`"),
             (r#"/** A. */ #[since = "1"] fn a(options: Timeout, b: Key) {}"#, "last argument"),
+            (
+                r#"/** A. */ #[since = "1"] fn a(b: Step, c: Key, options: Timeout) {}"#,
+                "must follow",
+            ),
+            (r#"/** A. */ #[since = "1"] #[kotlin_class = "B"] fn a() {}"#, "`kotlin_class`"),
+            (r#"/** A. */ #[since = "1"] fn a() -> Op<u64> {}"#, "leave out `Op`"),
+            (r#"/** A. */ #[since = "1"] fn a() {} /** A. */ #[since = "1"] fn a() {}"#, "twice"),
             ("struct Plan;", "add `struct PlannedMove;`"),
             ("struct Missing;", "0 public structs"),
         ] {

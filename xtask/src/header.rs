@@ -11,6 +11,7 @@ use cbindgen::{Builder, Config, DocumentationStyle, Language, Style};
 use crate::tree::Tree;
 use crate::{Result, reference};
 
+const SYMBOLS: &str = "bindings/c/symbols.txt";
 const HEAD: &str = "\
 /* distkv: a distributed, strongly consistent key-value store inside your process.
  *
@@ -19,9 +20,16 @@ const HEAD: &str = "\
 /// Writes or checks the three files.
 pub fn emit(tree: &Tree) -> Result<()> {
     let header = generate(&tree.root.join("bindings/c"))?;
+    let (symbols, recorded) = (reference::symbols(&header), tree.read(SYMBOLS).unwrap_or_default());
+    if let Some(lost) = recorded.lines().find(|old| !symbols.lines().any(|new| new == *old)) {
+        return Err(format!(
+            "`{lost}` is no longer exported; if it was never released, delete it from {SYMBOLS}"
+        )
+        .into());
+    }
     tree.emit("include/distkv.h", &header)?;
     tree.emit("docs/c-reference.md", &reference::render(&header))?;
-    tree.emit("bindings/c/symbols.txt", &reference::symbols(&header))
+    tree.emit(SYMBOLS, &symbols)
 }
 
 /// The header for the binding in a folder.
@@ -128,6 +136,13 @@ mod tests {
             message.contains("committed: void") && message.contains("generated: bool"),
             "{message}"
         );
+    }
+
+    #[test]
+    fn a_symbol_is_never_dropped() {
+        let root = repository();
+        fs::write(root.path().join(SYMBOLS), "distkv_old\n").unwrap();
+        assert!(check(root.path()).unwrap_err().contains("`distkv_old` is no longer exported"));
     }
 
     #[test]

@@ -77,6 +77,7 @@ impl Types {
         let (name, inner) = match (name.as_str(), inner) {
             ("u8" | "u16" | "u32" | "usize" | "Revision", _) => ("u64", None),
             ("Vec", Some(inner)) if type_name(inner)?.0 == "u8" => ("Bytes", None),
+            ("Op", _) => return Err("leave out `Op`, and name the type inside it".into()),
             other => other,
         };
         let unknown =
