@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | `since` | function | The C API version that added it. Required |
 //! | `core` | function | The call of the core, if it differs |
-//! | `discardable` | function | Callers may ignore the result |
+//! | `discardable` | function | Callers may ignore the result. Otherwise a JSON result adds `_json` to the C and C++ names |
 //! | `cpp`, `c_result` | function | The name in C++, or of the output in C, if it differs |
 //! | `kotlin_class` | function | The base class of `Client` that declares it. Moving a method breaks compiled programs |
 //! | `swift` | argument | The label, if it differs |
@@ -126,7 +126,8 @@ fn ring() -> Ring {}
 /// Returns the rebalance plan, assuming that the given nodes join and those with the given ids leave. Changes nothing. The
 /// first added node is called "new-1".
 ///
-/// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` for a weight out of range, or if no node would remain.
+/// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` for a weight out of range, or if no node would remain;
+/// `Kind::Unsupported` if the responding node is too old.
 ///
 /// >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
 /// >>> len(plan.moves)
@@ -155,7 +156,8 @@ fn remove(#[swift = "_"] node: NodeId, force: Flag, options: Timeout) {}
 #[since = "1"]
 fn transfer(partition: PartitionId, #[swift = "to"] node: NodeId, options: Timeout) {}
 
-/// Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+/// Changes the given settings for rebalancing and dead node detection, and returns the resulting settings. Their
+/// fields document the units.
 ///
 /// `Kind::InvalidArgument` for a setting out of range.
 ///
@@ -170,7 +172,7 @@ fn tune(change: Retune, options: Timeout) -> Tuning {}
 /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member answers and
 /// every replica is up to date.
 ///
-/// >>> healthy = db.health().ok
+/// >>> problems = db.health().problems
 #[since = "9"]
 fn health(options: Timeout) -> Problems {}
 
@@ -179,13 +181,13 @@ fn health(options: Timeout) -> Problems {}
 ///
 /// `Kind::NotFound` for an unknown id.
 ///
-/// >>> reasons = db.ok_to_stop(db.status().node)
-/// >>> reasons.ok, reasons[0]
+/// >>> verdict = db.ok_to_stop(db.status().node)
+/// >>> bool(verdict), verdict.problems[0]
 /// (False, 'the metadata group would have no quorum')
 #[since = "9"]
 fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Problems {}
 
-/// Returns the cluster's feature level, and the highest level that each member supports.
+/// Returns the cluster's feature level, and the highest level that each member supports. For administrators only.
 ///
 /// >>> status = db.upgrade_status()
 /// >>> all(member.supported == status.level for member in status.members)

@@ -1091,7 +1091,8 @@ distkv_future *distkv_client_delete_async(const distkv_client *client,
  * so they expire. Other clients and the in-process node are unaffected. Closing twice is not an error; a second
  * close waits for the first, except inside a callback.
  *
- * A client from distkv_client_open_store then closes its node, and returns the result of distkv_node_close.
+ * Only a client from distkv_client_open_store also closes its node, and returns the result of distkv_node_close.
+ * Inside a callback it stays open and returns DISTKV_WOULD_DEADLOCK.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT, DISTKV_FORKED. Thread-safe.
  */
@@ -2493,7 +2494,7 @@ distkv_future *distkv_client_ring_json_async(const distkv_client *client);
  * nothing. The first added node is called "new-1".
  *
  * DISTKV_NOT_FOUND for an unknown id; DISTKV_INVALID_ARGUMENT for a weight out of range, or if no node would
- * remain.
+ * remain; DISTKV_UNSUPPORTED if the responding node is too old.
  *
  * @param with Comma-separated nodes to add, each WEIGHT (0.01 to 100) or WEIGHT:ZONE, as in "1:rack-2,0.5".
  * Zones that contain a comma are not supported. NULL or "": none. Borrowed for the call.
@@ -2594,7 +2595,8 @@ distkv_future *distkv_client_transfer_async(const distkv_client *client,
                                             const distkv_options *options);
 
 /**
- * Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+ * Changes the given settings for rebalancing and dead node detection, and returns the resulting settings. Their
+ * fields document the units.
  *
  * DISTKV_INVALID_ARGUMENT for a setting out of range.
  *
@@ -2619,7 +2621,8 @@ distkv_future *distkv_client_tune_async(const distkv_client *client, const distk
 
 /**
  * Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member
- * answers and every replica is up to date. Since API version 9.
+ * answers and every replica is up to date. A successful call only means that the check ran. It passed if the
+ * JSON is "[]". Since API version 9.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
@@ -2642,7 +2645,8 @@ distkv_future *distkv_client_health_json_async(const distkv_client *client,
  * Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
  * stopped: every partition and the metadata group keep a quorum without it.
  *
- * DISTKV_NOT_FOUND for an unknown id. Since API version 9.
+ * DISTKV_NOT_FOUND for an unknown id. A successful call only means that the check ran. It passed if the JSON is
+ * "[]". Since API version 9.
  *
  * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -2665,7 +2669,8 @@ distkv_future *distkv_client_ok_to_stop_json_async(const distkv_client *client,
                                                    const distkv_options *options);
 
 /**
- * Returns the cluster's feature level, and the highest level that each member supports. Since API version 9.
+ * Returns the cluster's feature level, and the highest level that each member supports. For administrators only.
+ * Since API version 9.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, {"level", "members": [{"id", "address", "supported"}]} (later

@@ -143,7 +143,7 @@ public:
     /// nothing. The first added node is called "new-1".
     ///
     /// errc::not_found for an unknown id; errc::invalid_argument for a weight out of range, or if no node would
-    /// remain.
+    /// remain; errc::unsupported if the responding node is too old.
     ///
     /// distkv_client_plan_json describes the arguments and the JSON.
     result<std::string> plan_json(
@@ -225,6 +225,7 @@ public:
     }
 
     /// Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+    /// Their fields document the units.
     ///
     /// errc::invalid_argument for a setting out of range.
     ///
@@ -248,6 +249,8 @@ public:
     /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
     /// member answers and every replica is up to date.
     ///
+    /// A successful call only means that the check ran. It passed if the JSON is "[]".
+    ///
     /// distkv_client_health_json describes the arguments and the JSON.
     result<std::string> health_json(time_limit timeout = {}) const
     {
@@ -270,6 +273,8 @@ public:
     ///
     /// errc::not_found for an unknown id.
     ///
+    /// A successful call only means that the check ran. It passed if the JSON is "[]".
+    ///
     /// distkv_client_ok_to_stop_json describes the arguments and the JSON.
     result<std::string> ok_to_stop_json(const std::string &node, time_limit timeout = {}) const
     {
@@ -287,7 +292,8 @@ public:
         });
     }
 
-    /// Returns the cluster's feature level, and the highest level that each member supports.
+    /// Returns the cluster's feature level, and the highest level that each member supports. For administrators
+    /// only.
     ///
     /// distkv_client_upgrade_status_json describes the arguments and the JSON.
     result<std::string> upgrade_status_json(time_limit timeout = {}) const

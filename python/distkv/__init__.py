@@ -60,7 +60,6 @@ from ._native import (
     restore,
     verify_backup,
 )
-from ._problems import Problems
 from ._reports import (
     # BEGIN GENERATED: python_imports
     AccessList,
@@ -87,6 +86,7 @@ from ._reports import (
     # END GENERATED
 )
 from ._ring import Newcomer, Tuning
+from ._verdict import Verdict
 
 __all__ = [
     # BEGIN GENERATED: python_exports
@@ -133,7 +133,6 @@ __all__ = [
     "NotFoundError",
     "OverloadedError",
     "PermissionDeniedError",
-    "Problems",
     "Scan",
     "SessionExpiredError",
     "StorageFullError",
@@ -145,6 +144,7 @@ __all__ = [
     "UnauthenticatedError",
     "UnavailableError",
     "UnsupportedError",
+    "Verdict",
     "Watch",
     "WouldDeadlockError",
     "WrongClusterError",

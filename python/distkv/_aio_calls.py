@@ -6,7 +6,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
-from ._problems import Problems
 from ._reports import (
     AccessList,
     Member,
@@ -20,6 +19,7 @@ from ._reports import (
 )
 from ._ring import Newcomer, Tuning
 from ._types import Duration, Size
+from ._verdict import Verdict
 
 if TYPE_CHECKING:
     from ._native import _Bytes
@@ -86,7 +86,7 @@ class ForwardedMethods:
         nothing. The first added node is called "new-1".
 
         NotFoundError for an unknown id; InvalidArgumentError for a weight out of range, or if no node would
-        remain."""
+        remain; UnsupportedError if the responding node is too old."""
         result: Plan = await self._client.plan(with_nodes=with_nodes, without_nodes=without_nodes, timeout=timeout)
         return result
 
@@ -122,6 +122,7 @@ class ForwardedMethods:
         timeout: Duration | None = None,
     ) -> Tuning:
         """Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+        Their fields document the units.
 
         InvalidArgumentError for a setting out of range."""
         result: Tuning = await self._client.tune(
@@ -134,22 +135,27 @@ class ForwardedMethods:
         )
         return result
 
-    async def health(self, *, timeout: Duration | None = None) -> Problems:
+    async def health(self, *, timeout: Duration | None = None) -> Verdict:
         """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-        member answers and every replica is up to date."""
-        result: Problems = await self._client.health(timeout=timeout)
+        member answers and every replica is up to date.
+
+        The result is a `Verdict`: it is true if the check passed, and has the list as `problems`."""
+        result: Verdict = await self._client.health(timeout=timeout)
         return result
 
-    async def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Problems:
+    async def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Verdict:
         """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
         stopped: every partition and the metadata group keep a quorum without it.
 
-        NotFoundError for an unknown id."""
-        result: Problems = await self._client.ok_to_stop(node, timeout=timeout)
+        NotFoundError for an unknown id.
+
+        The result is a `Verdict`: it is true if the check passed, and has the list as `problems`."""
+        result: Verdict = await self._client.ok_to_stop(node, timeout=timeout)
         return result
 
     async def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:
-        """Returns the cluster's feature level, and the highest level that each member supports."""
+        """Returns the cluster's feature level, and the highest level that each member supports. For administrators
+        only."""
         result: UpgradeStatus = await self._client.upgrade_status(timeout=timeout)
         return result
 

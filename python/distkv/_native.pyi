@@ -14,7 +14,6 @@ from ._aio_coordination import Lease as _AsyncLease
 from ._aio_coordination import Lock as _AsyncLock
 from ._coordination import Fence, Ttl
 from ._entry import Entry
-from ._problems import Problems
 from ._reports import (
     AccessList,
     Member,
@@ -30,6 +29,7 @@ from ._reports import BackupInfo
 from ._ring import Newcomer, Tuning
 from ._settings import ClientSettings, Settings
 from ._types import Addresses, Duration, FilePath, Size, _Consistency, _Prefer
+from ._verdict import Verdict
 
 __all__ = [
     "CLIENT_SETTINGS",
@@ -864,7 +864,7 @@ class Client(MutableMapping[bytes, bytes]):
         nothing. The first added node is called "new-1".
 
         NotFoundError for an unknown id; InvalidArgumentError for a weight out of range, or if no node would
-        remain.
+        remain; UnsupportedError if the responding node is too old.
 
             >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
             >>> len(plan.moves)
@@ -899,34 +899,40 @@ class Client(MutableMapping[bytes, bytes]):
         timeout: Duration | None = None,
     ) -> Tuning:
         """Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+        Their fields document the units.
 
         InvalidArgumentError for a setting out of range.
 
             >>> db.tune(moves_per_node=2, move_rate="64MiB", dead_node_timeout="5m").moves_per_node
             2
         """
-    def health(self, *, timeout: Duration | None = None) -> Problems:
+    def health(self, *, timeout: Duration | None = None) -> Verdict:
         """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
         member answers and every replica is up to date.
 
-            >>> healthy = db.health().ok
+        The result is a `Verdict`: it is true if the check passed, and has the list as `problems`.
+
+            >>> problems = db.health().problems
         """
-    def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Problems:
+    def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Verdict:
         """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
         stopped: every partition and the metadata group keep a quorum without it.
 
         NotFoundError for an unknown id.
 
-            >>> reasons = db.ok_to_stop(db.status().node)
-            >>> reasons.ok, reasons[0]
+        The result is a `Verdict`: it is true if the check passed, and has the list as `problems`.
+
+            >>> verdict = db.ok_to_stop(db.status().node)
+            >>> bool(verdict), verdict.problems[0]
             (False, 'the metadata group would have no quorum')
         """
     def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:
-        """Returns the cluster's feature level, and the highest level that each member supports.
+        """Returns the cluster's feature level, and the highest level that each member supports. For administrators
+        only.
 
-        >>> status = db.upgrade_status()
-        >>> all(member.supported == status.level for member in status.members)
-        True
+            >>> status = db.upgrade_status()
+            >>> all(member.supported == status.level for member in status.members)
+            True
         """
     def finalize_upgrade(self, *, timeout: Duration | None = None) -> None:
         """Raises the cluster's feature level, after all nodes were upgraded. Older versions can then neither join

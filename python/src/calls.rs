@@ -130,7 +130,7 @@ impl Client {
     /// nothing. The first added node is called "new-1".
     ///
     /// NotFoundError for an unknown id; InvalidArgumentError for a weight out of range, or if no node would
-    /// remain.
+    /// remain; UnsupportedError if the responding node is too old.
     ///
     ///     >>> plan = db.plan(with_nodes=[distkv.Newcomer(weight=2.0)])
     ///     >>> len(plan.moves)
@@ -214,6 +214,7 @@ impl Client {
     }
 
     /// Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+    /// Their fields document the units.
     ///
     /// InvalidArgumentError for a setting out of range.
     ///
@@ -248,7 +249,9 @@ impl Client {
     /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
     /// member answers and every replica is up to date.
     ///
-    ///     >>> healthy = db.health().ok
+    /// The result is a `Verdict`: it is true if the check passed, and has the list as `problems`.
+    ///
+    ///     >>> problems = db.health().problems
     #[pyo3(signature = (*, timeout=None))]
     fn health<'py>(
         &self,
@@ -258,7 +261,7 @@ impl Client {
         guard(py, || {
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.health(options);
-            self.call(py, start, convert::problems)
+            self.call(py, start, convert::verdict)
         })
     }
 
@@ -267,8 +270,10 @@ impl Client {
     ///
     /// NotFoundError for an unknown id.
     ///
-    ///     >>> reasons = db.ok_to_stop(db.status().node)
-    ///     >>> reasons.ok, reasons[0]
+    /// The result is a `Verdict`: it is true if the check passed, and has the list as `problems`.
+    ///
+    ///     >>> verdict = db.ok_to_stop(db.status().node)
+    ///     >>> bool(verdict), verdict.problems[0]
     ///     (False, 'the metadata group would have no quorum')
     #[pyo3(signature = (node, *, timeout=None))]
     fn ok_to_stop<'py>(
@@ -281,11 +286,12 @@ impl Client {
             let node = raise(py, node.parse())?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.ok_to_stop(node, options);
-            self.call(py, start, convert::problems)
+            self.call(py, start, convert::verdict)
         })
     }
 
-    /// Returns the cluster's feature level, and the highest level that each member supports.
+    /// Returns the cluster's feature level, and the highest level that each member supports. For administrators
+    /// only.
     ///
     ///     >>> status = db.upgrade_status()
     ///     >>> all(member.supported == status.level for member in status.members)

@@ -288,8 +288,8 @@ pub fn record<'py>(
     DECODE.import(py, "distkv._records", "decode")?.call1((class, json))
 }
 
-/// The result of a check, as `distkv.Problems`.
-pub fn problems(py: Python<'_>, problems: Vec<String>) -> PyResult<Py<PyAny>> {
+/// The result of a check, as `distkv.Verdict`. With a list, `if db.ok_to_stop(node)` would mean the opposite.
+pub fn verdict(py: Python<'_>, problems: Vec<String>) -> PyResult<Py<PyAny>> {
     static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
-    Ok(CLASS.import(py, "distkv._problems", "Problems")?.call1((problems,))?.unbind())
+    Ok(CLASS.import(py, "distkv._verdict", "Verdict")?.call1((problems,))?.unbind())
 }

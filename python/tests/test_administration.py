@@ -212,8 +212,7 @@ def test_a_partition_is_led_where_it_was_transferred_to(nodes: list[distkv.Node]
 
 
 def test_a_failed_check_is_never_true(db: distkv.Client) -> None:
-    reasons = db.ok_to_stop(db.status().node)
-    assert not reasons.ok
-    assert distkv.Problems().ok
-    with pytest.raises(TypeError, match=r"use `\.ok`"):
-        bool(reasons)
+    verdict = db.ok_to_stop(db.status().node)
+    assert verdict.problems
+    assert not verdict
+    assert distkv.Verdict([])

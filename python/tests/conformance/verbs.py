@@ -184,7 +184,8 @@ async def of_client(face: Face, client: Any, verb: str, given: dict[str, Any], h
             leavers = options.pop("without", [])
             return await face.do(getattr(client, verb), with_nodes=newcomers, without_nodes=leavers, **options)
         case _ if hasattr(client, verb):
-            return await face.do(getattr(client, verb), **options)
+            result = await face.do(getattr(client, verb), **options)
+            return result.problems if isinstance(result, distkv.Verdict) else result
     raise TypeError(f"a client has no verb `{verb}`")
 
 

@@ -86,7 +86,8 @@ extension Client {
     /// Returns the rebalance plan, assuming that the given nodes join and those with the given ids leave. Changes
     /// nothing. The first added node is called "new-1".
     ///
-    /// `notFound` for an unknown id; `invalidArgument` for a weight out of range, or if no node would remain.
+    /// `notFound` for an unknown id; `invalidArgument` for a weight out of range, or if no node would remain;
+    /// `unsupported` if the responding node is too old.
     public func plan(
         withNodes: [Newcomer] = [],
         withoutNodes: [String] = [],
@@ -138,6 +139,7 @@ extension Client {
     }
 
     /// Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+    /// Their fields document the units.
     ///
     /// `invalidArgument` for a setting out of range.
     @discardableResult
@@ -181,7 +183,8 @@ extension Client {
         return result
     }
 
-    /// Returns the cluster's feature level, and the highest level that each member supports.
+    /// Returns the cluster's feature level, and the highest level that each member supports. For administrators
+    /// only.
     public func upgradeStatus(timeout: Duration? = nil) async throws -> UpgradeStatus {
         let options = CallOptions(changing: timeout)
         let result = try await call {

@@ -376,7 +376,7 @@ public class Client internal constructor(
      * nothing. The first added node is called "new-1".
      *
      * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] for a weight out of range,
-     * or if no node would remain.
+     * or if no node would remain; [DistkvException.Unsupported] if the responding node is too old.
      */
     public suspend fun plan(
         withNodes: List<Newcomer> = emptyList(),
@@ -420,6 +420,7 @@ public class Client internal constructor(
 
     /**
      * Changes the given settings for rebalancing and dead node detection, and returns the resulting settings.
+     * Their fields document the units.
      *
      * [DistkvException.InvalidArgument] for a setting out of range.
      */
@@ -456,7 +457,8 @@ public class Client internal constructor(
     }
 
     /**
-     * Returns the cluster's feature level, and the highest level that each member supports.
+     * Returns the cluster's feature level, and the highest level that each member supports. For administrators
+     * only.
      */
     public suspend fun upgradeStatus(timeout: Duration? = null): UpgradeStatus = awaited {
         handle.upgradeStatus(changing(timeout))
