@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::OnceLock;
 
 /// The soft limit on open files.
 pub(crate) fn descriptor_limit() -> u32 {
@@ -14,9 +15,13 @@ pub(crate) fn reserved_descriptors() -> u32 {
     (descriptor_limit() / 2).min(1024)
 }
 
-/// The lowest memory limit of the process's cgroup and its ancestors, in bytes.
+/// The lowest memory limit of the process's cgroup and its ancestors, in bytes. It is read once, because C and C++ create
+/// default options for single calls.
 pub(crate) fn cgroup_memory() -> Option<u64> {
-    lowest_limit(&fs::read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
+    static LIMIT: OnceLock<Option<u64>> = OnceLock::new();
+    *LIMIT.get_or_init(|| {
+        lowest_limit(&fs::read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
+    })
 }
 
 fn lowest_limit(cgroups: &str, mount: &Path) -> Option<u64> {
