@@ -21,6 +21,7 @@ use super::process::system;
 use crate::client::{self, Found, Grouping, Router, Way};
 use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
 use crate::types::config::Credentials;
+use crate::types::expiry::Expiry;
 use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision};
 
 /// A value and the revision that wrote it.
@@ -293,19 +294,20 @@ impl Client {
     /// options), `TooLarge` (above 10,000 changes or 16 MiB), `Overloaded`, `Closed`; `Cancelled`, where some
     /// may have been made. Per change: as [`put`](Client::put).
     pub fn batch(&self, changes: Vec<Change>, options: CallOptions) -> Op<Vec<Result<Changed>>> {
-        self.batch_by(Grouping::Root, changes, options)
+        self.batch_by(Grouping::Root, changes, Expiry::Never, options)
     }
 
     pub(super) fn batch_by(
         &self,
         grouping: Grouping,
         changes: Vec<Change>,
+        expiry: Expiry,
         options: CallOptions,
     ) -> Op<Vec<Result<Changed>>> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             options.unconditional()?;
-            let outcomes = client.batch_by(grouping, None, changes, timeout).await?;
+            let outcomes = client.batch_by(grouping, None, changes, expiry, timeout).await?;
             Ok(outcomes.into_iter().map(|outcome| outcome.and_then(Changed::try_from)).collect())
         })
     }

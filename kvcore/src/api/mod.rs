@@ -68,7 +68,7 @@ pub use crate::types::config::{
     Credentials, Founding, NodeConfig, NodeOptions, Rescale, Retune, Scaling, ScrubConfig,
     StorageConfig, Timers, TlsConfig, Tuning,
 };
-pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, ttl_from_seconds};
+pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
 pub use crate::types::limits;
 pub use crate::types::transaction::Check;
 pub use crate::types::{

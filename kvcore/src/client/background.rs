@@ -1,6 +1,7 @@
 //! The owner of a client's long-running tasks: those of watches, leases and locks.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -17,6 +18,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Background {
     /// `None` once closed.
     tasks: Mutex<Option<JoinSet<()>>>,
+    /// Whether the client has warned that a write removed an expiry.
+    pub(super) warned_of_expiry: AtomicBool,
     pub(super) hub: Hub,
     /// Each lease or lock that was dropped holds a clone until it is released.
     pub(super) releasing: Arc<()>,
@@ -26,6 +29,7 @@ impl Default for Background {
     fn default() -> Background {
         Background {
             tasks: Mutex::new(Some(JoinSet::new())),
+            warned_of_expiry: AtomicBool::default(),
             hub: Hub::default(),
             releasing: Arc::default(),
         }

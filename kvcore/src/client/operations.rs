@@ -33,6 +33,8 @@ pub struct Client {
     pub(super) batcher: Batcher,
     pub(super) reads: ReadBatcher,
     pub(super) background: Arc<Background>,
+    /// Whether the writes of this clone warn if they remove an expiry.
+    pub(super) report_expiry: bool,
 }
 
 /// How a caller numbers a change in a session of his own, so that it is recognized wherever and however often it is sent.
@@ -86,6 +88,7 @@ impl Client {
             batcher: Batcher::default(),
             reads: ReadBatcher::default(),
             background: Arc::default(),
+            report_expiry: false,
         }
     }
 
@@ -128,54 +131,6 @@ impl Client {
         match self.mutate(Mutation::Delete { key, if_revision }, timeout).await? {
             Outcome::Deleted { existed } => Ok(existed),
             _ => Err(unexpected()),
-        }
-    }
-
-    /// Adds to the integer that a key holds; the sum and its revision. `attempt` numbers it in the caller's own session.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if the value is no decimal integer or the sum overflows; as [`put`](Client::put).
-    pub async fn increment(
-        &self,
-        attempt: Option<Attempt>,
-        key: Bytes,
-        by: i64,
-        timeout: Duration,
-    ) -> Result<(i64, Revision)> {
-        self.limits.check_key(&key)?;
-        let increment = Mutation::Increment { key, by };
-        let outcome = match attempt {
-            Some(attempt) => self.run(attempt, increment, timeout).await?,
-            None => self.mutate(increment, timeout).await?,
-        };
-        match outcome {
-            Outcome::Incremented { value, revision } => Ok((value, revision)),
-            _ => Err(unexpected()),
-        }
-    }
-
-    /// Reads a value, makes another one of it, and puts that in its place unless somebody else has changed it
-    /// meanwhile; then all over again. The new revision, or None if `change` wants nothing changed.
-    ///
-    /// # Errors
-    /// `Conflict` if others came in between again and again; as [`put`](Client::put) and
-    /// [`get`](Client::get); what `change` answers, with nothing changed.
-    pub async fn update<F: Future<Output = Result<Option<Bytes>>>>(
-        &self,
-        key: Bytes,
-        mut change: impl FnMut(Option<(Bytes, Revision)>) -> F,
-        timeout: Duration,
-    ) -> Result<Option<Revision>> {
-        let mut pauses = retry::Pauses::new(timeout, self.seam.entropy.next_u64());
-        loop {
-            let left = pauses.left();
-            let found = self.get(key.clone(), Freshness::default(), left).await?.value;
-            let revision = found.as_ref().map_or(0, |(_, revision)| *revision);
-            let Some(value) = change(found).await? else { return Ok(None) };
-            match self.put(key.clone(), value, Some(revision), pauses.left()).await {
-                Ok(revision) => return Ok(Some(revision)),
-                Err(error) => pauses.after(error).await?,
-            }
         }
     }
 
@@ -416,11 +371,15 @@ impl Client {
             (Way::Routed(router), Some(partition)) => router.leader(partition),
             (Way::Routed(router), None) => router.anybody(),
         };
+        let execute = message::Execute { report_expiry: self.report_expiry, ..execute };
         // Mapped, because an async block would hold the call twice.
         peer.call(request::Body::Execute(execute), timeout).map(move |answer| match answer {
             Ok(reply::Body::Executed(executed)) => {
                 if let Way::Routed(router) = &self.way {
                     router.heard(partition, &executed);
+                }
+                if executed.had_expiry {
+                    self.warn_of_removed_expiry();
                 }
                 self.layout.learn(executed.leaves.iter().copied());
                 Ok(executed)

@@ -15,7 +15,7 @@ use super::storage::Storage;
 use super::storage::corruption::Damage;
 use crate::engine::{erasure, keys};
 use crate::metadata::{Metadata, State};
-use crate::partition::{ReadPools, Replica, ReplicaOptions};
+use crate::partition::{ExpiryLimit, ReadPools, Replica, ReplicaOptions};
 use crate::raft::blocking_in_place;
 use crate::raft::{Confirmer, Group};
 use crate::rpc::Pool;
@@ -49,6 +49,7 @@ pub(super) struct Host {
     damage: Arc<Damage>,
     alarm: Notify,
     pub(super) reads: ReadPools,
+    pub(super) expiry: Arc<ExpiryLimit>,
     confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// Some have left, and what they kept is still here.
@@ -90,6 +91,7 @@ impl Host {
             stopping: AtomicBool::new(false),
             metadata,
             reads: ReadPools::default(),
+            expiry: Arc::default(),
         }
     }
 
@@ -270,6 +272,7 @@ impl Host {
             limits: self.config.limits.clone(),
             seam: self.seam.clone(),
             reads: self.reads.clone(),
+            expiry: self.expiry.clone(),
             confirmer: self.confirmer.clone(),
         })
         .await

@@ -221,7 +221,7 @@ impl Partition {
         self.clear_expiries(key, revision, batch)
     }
 
-    fn increment(&mut self, key: &[u8], by: i64, batch: &mut Batch) -> Result<Outcome> {
+    pub(super) fn increment(&mut self, key: &[u8], by: i64, batch: &mut Batch) -> Result<Outcome> {
         let Some(current) = self.stored(key, batch)?.integer else {
             return Ok(Outcome::NotAnInteger);
         };

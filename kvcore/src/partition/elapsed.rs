@@ -16,7 +16,7 @@ use crate::types::{Bug, Clock, ReplicaId, Seam, planted};
 
 /// The bounds of the period at which an idle leader logs the time.
 const SHORTEST_TICK: Duration = Duration::from_secs(1);
-const LONGEST_TICK: Duration = Duration::from_secs(60);
+pub(super) const LONGEST_TICK: Duration = Duration::from_secs(60);
 
 /// A reading of a monotonic clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

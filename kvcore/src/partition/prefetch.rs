@@ -11,6 +11,7 @@ use super::expiry::apply::Record;
 use super::readers::Readers;
 use super::records;
 use crate::engine::{Engine, Family, keys};
+use crate::types::command::integer;
 use crate::types::coordination::Coordination;
 use crate::types::expiry::Expiry;
 use crate::types::transaction::Check;
@@ -18,9 +19,6 @@ use crate::types::{Change, GroupId, Mutation, Result, Revision};
 
 /// Into how many parts the misses are split at most.
 const PARTS: usize = 32;
-
-/// The length of the longest 64-bit integer as text.
-const INTEGER_BYTES: usize = 20;
 
 /// What apply needs to know about a key.
 #[derive(Clone, Copy)]
@@ -40,12 +38,7 @@ impl Stored {
 
     pub(super) fn present(stored: &[u8]) -> Result<Stored> {
         let (revision, value) = split_stored(stored)?;
-        let short =
-            Some(value).filter(|value| value.len() <= INTEGER_BYTES && !value.starts_with(b"+"));
-        Ok(Stored {
-            revision,
-            integer: short.and_then(|value| str::from_utf8(value).ok()?.parse().ok()),
-        })
+        Ok(Stored { revision, integer: integer(value) })
     }
 }
 
@@ -74,7 +67,9 @@ impl<'a> Needed<'a> {
             Mutation::Put { key, .. } | Mutation::Increment { key, .. } => checked.push(key),
             Mutation::Delete { key, .. }
             | Mutation::Coordinate(
-                Coordination::Acquire { key, .. } | Coordination::SetTtl { key, .. },
+                Coordination::Acquire { key, .. }
+                | Coordination::SetTtl { key, .. }
+                | Coordination::Increment { key, .. },
             ) => expiring.push(key),
             Mutation::Coordinate(Coordination::Expire { keys, .. }) => expiring.extend(keys),
             Mutation::Coordinate(_) => {}

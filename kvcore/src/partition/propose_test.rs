@@ -44,6 +44,7 @@ async fn leading(engine: Arc<dyn Engine>, seam: Seam) -> Replica {
     let limits = Limits::default();
     let pool = Pool::new(Identity::default(), None, &limits, seam.clone());
     let replica = Replica::start(ReplicaOptions {
+        expiry: Default::default(),
         confirmer: crate::raft::Confirmer::new(pool.clone(), Timers::default().heartbeat),
         reads: Default::default(),
         partition: PartitionId(1),

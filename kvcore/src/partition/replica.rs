@@ -11,7 +11,7 @@ use tracing::{Instrument, trace_span};
 
 use super::apply::{Partition, parse_stored};
 use super::elapsed::Stamper;
-use super::expiry::{Sweeper, Waiters};
+use super::expiry::{ExpiryLimit, Sweeper, Waiters};
 use super::lease::Lease;
 use super::log_time::Calendar;
 use super::propose::Proposer;
@@ -21,15 +21,15 @@ use super::split::Tracker;
 use super::transactions::{Locks, Reservations, TURN_WAIT};
 use super::view::{Moment, Span, Value};
 use super::watch::Feed;
-use crate::engine::{Engine, Family, keys};
+use crate::engine::{Engine, Family, View, keys};
 use crate::raft::{Confirmer, Group, GroupOptions, LogStore, Staging};
 use crate::rpc::Pool;
 use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
 use crate::types::transaction::{Access, AttemptId};
 use crate::types::{
-    Consistency, Error, GroupId, Kind, Limits, NodeId, Owner, PartitionId, ReplicaId, Result, Seam,
-    limits,
+    Bug, Consistency, Error, GroupId, Kind, Limits, NodeId, Owner, PartitionId, ReplicaId, Result,
+    Seam, limits, planted,
 };
 use crate::wal::Tag;
 
@@ -58,6 +58,8 @@ pub struct ReplicaOptions {
     pub seam: Seam,
     /// The threads for reads from disk.
     pub reads: ReadPools,
+    /// The node's limit on expiry.
+    pub expiry: Arc<ExpiryLimit>,
     /// The node's leadership confirmations.
     pub confirmer: Confirmer,
 }
@@ -104,7 +106,7 @@ impl Replica {
         let (locks, feed) = (apply.locks.clone(), apply.journal.feed.clone());
         let (restoring, tracker) = (apply.restore.flag(), apply.tracker.clone());
         let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
-        let sweeper = Sweeper::new(&apply.expiry, stamper.clone());
+        let sweeper = Sweeper::new(&apply.expiry, stamper.clone(), options.expiry);
         let group = Group::start(GroupOptions {
             tag: Tag { group: GroupId::Partition(partition), replica: options.replica },
             log: options.log,
@@ -217,16 +219,35 @@ impl Replica {
         key: &[u8],
         wanted: Consistency,
     ) -> Result<(Option<Value>, Consistency)> {
-        let (access, key) = (Access::Read(key), keys::data(self.group.tag().group, key));
+        let (name, key) = (key, keys::data(self.group.tag().group, key));
         let cached = || self.sound(self.engine.get_cached(Family::Data, &key));
         // The locks first: one that is gone by then has left its write in the engine.
-        let read = self.look(wanted, || Ok((self.writers(access, wanted), cached()?)));
-        let ((writers, mut found), how) =
-            read.instrument(trace_span!(target: "stages", "read")).await?;
-        if !writers.is_empty() {
-            Box::pin(self.wait_for(writers)).await?;
-            found = self.group.look(cached)?;
-        }
+        let read = self.look(wanted, || {
+            let writers = self.writers(Access::Read(name), wanted);
+            match writers.is_empty() && self.due_until(wanted).is_none() {
+                true => cached().map(Ok),
+                false => Ok(Err(writers)),
+            }
+        });
+        let (found, how) = read.instrument(trace_span!(target: "stages", "read")).await?;
+        let found = match found {
+            Ok(found) => found,
+            Err(writers) => {
+                if !writers.is_empty() {
+                    Box::pin(self.wait_for(writers)).await?;
+                }
+                if planted(Bug::UnloggedExpiry)
+                    && self.group.leads()
+                    && self.is_overdue(name, wanted)?
+                {
+                    return Ok((None, how));
+                }
+                if self.is_overdue_cached(name, wanted)? != Some(false) {
+                    self.expire_on_access(&[Bytes::copy_from_slice(name)], &[]).await?;
+                }
+                self.group.look(cached)?
+            }
+        };
         let stored = match found {
             Some(stored) => Ok(stored),
             // The state only gains committed entries, so a later read is at least as fresh.
@@ -251,9 +272,15 @@ impl Replica {
     ) -> Result<(Moment, Consistency)> {
         let keys = if wanted == Consistency::Stale { &[] } else { keys };
         let unlocked = || self.locks.if_unlocked(keys, || self.engine.view()).transpose();
-        let (view, how) = match self.look(wanted, unlocked).await? {
-            (Some(view), how) => (view, how),
-            (None, how) => {
+        let unless_due = || self.due_until(wanted).map_or_else(unlocked, |_| Ok(None));
+        let (mut view, how) = self.look(wanted, unless_due).await?;
+        if view.is_none() {
+            self.expire_on_access(keys, &[]).await?;
+            view = self.group.look(unlocked)?;
+        }
+        let view = match view {
+            Some(view) => view,
+            None => {
                 // Without a reservation, a steady stream of transactions could keep one of the keys locked.
                 let priority = self.new_priority();
                 let _release = self.reservations.release_on_drop(priority);
@@ -262,7 +289,7 @@ impl Replica {
                 let view = self
                     .locks
                     .wait(Instant::now() + TURN_WAIT, || self.group.look(unlocked).transpose());
-                (view.await.ok_or_else(Error::locked)??, how)
+                view.await.ok_or_else(Error::locked)??
             }
         };
         Ok((Moment::new(Arc::clone(self), view), how))
@@ -278,15 +305,11 @@ impl Replica {
         span: &Span,
         wanted: Consistency,
     ) -> Result<(Moment, Consistency)> {
-        let access = Access::Range(&span.start, span.end.as_deref());
-        let look = || {
-            let writers = self.writers(access, wanted);
-            Ok(if writers.is_empty() { Ok(self.engine.view()?) } else { Err(writers) })
-        };
-        let (view, how) = match self.look(wanted, look).await? {
+        let (view, how) = match self.look(wanted, || self.view_for(span, wanted)).await? {
             (Ok(view), how) => (view, how),
             (Err(writers), how) => {
                 self.wait_for(writers).await?;
+                self.expire_on_access(&[], std::slice::from_ref(span)).await?;
                 (self.group.look(|| self.engine.view())?, how)
             }
         };
@@ -331,7 +354,7 @@ impl Replica {
         self.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))
     }
 
-    /// A view for reading a page after [`prove`](Replica::prove), unless the read must wait for a transaction.
+    /// A view for reading a page after [`prove`](Replica::prove), unless the read must wait for a transaction or for expiry.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
@@ -340,10 +363,22 @@ impl Replica {
         span: &Span,
         how: Consistency,
     ) -> Result<Option<Moment>> {
-        if !self.writers(Access::Range(&span.start, span.end.as_deref()), how).is_empty() {
-            return Ok(None);
+        let view = self.group.look(|| self.view_for(span, how))?;
+        Ok(view.ok().map(|view| Moment::new(Arc::clone(self), view)))
+    }
+
+    /// A view if no key of the span is locked or may be overdue; otherwise the transactions to wait for.
+    fn view_for(
+        &self,
+        span: &Span,
+        wanted: Consistency,
+    ) -> Result<Result<Arc<dyn View>, BTreeSet<AttemptId>>> {
+        let writers = self.writers(Access::Range(&span.start, span.end.as_deref()), wanted);
+        if !writers.is_empty() {
+            return Ok(Err(writers));
         }
-        Ok(Some(Moment::new(Arc::clone(self), self.group.look(|| self.engine.view())?)))
+        let (due, view) = (self.due_until(wanted).is_some(), self.engine.view()?);
+        Ok(if due && self.may_expire_in(view.as_ref(), span)? { Err(writers) } else { Ok(view) })
     }
 
     /// The transactions that a read must wait for.

@@ -121,6 +121,20 @@ pub trait CoordinationFront: Send + Sync + 'static {
     /// The remaining time of a key.
     fn get_ttl(&self, request: message::GetTtlRequest, call: Call) -> Reply<message::KeyTtl>;
 
+    /// Commits writes that keep their keys' expiries by default.
+    fn write_keeping_ttl(
+        &self,
+        request: message::WriteRequest,
+        call: Call,
+    ) -> Reply<message::CommitResponse>;
+
+    /// Adds to an integer, and keeps its expiry.
+    fn increment_keeping_ttl(
+        &self,
+        request: message::IncrementKeepingTtlRequest,
+        call: Call,
+    ) -> Reply<message::IncrementResponse>;
+
     /// Restarts or removes the TTL of a key.
     fn set_ttl(
         &self,

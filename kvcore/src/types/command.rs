@@ -14,6 +14,8 @@ use super::transaction::{Access, AttemptId, Check, LEASE_CHECK, Part, Priority, 
 
 /// Bytes that have most of a message for themselves.
 const LARGE: usize = 128 * 1024;
+/// The length of the longest 64-bit integer as text.
+const INTEGER_BYTES: usize = 20;
 
 /// A change to one key in a batch. `B` is [`Bytes`], or `&[u8]` when borrowed from a log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -169,6 +171,21 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             .chain(part.into_iter().flat_map(Part::accesses))
     }
 
+    /// The accesses whose outcome depends on what is stored: all but plain puts.
+    pub fn observed(&self) -> impl Iterator<Item = Access<'_>> {
+        let writes = match self {
+            Mutation::Batch { changes } => changes.as_slice(),
+            Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => &part.writes,
+            _ => &[],
+        };
+        // The writes are the first accesses.
+        let plain = move |index| match writes.get(index) {
+            Some(Change::Put { .. }) => !self.expiries().is_some_and(|all| all.of(index).keeps()),
+            _ => matches!(self, Mutation::Put { if_revision: None, .. }),
+        };
+        self.accesses().enumerate().filter(move |(index, _)| !plain(*index)).map(|(_, it)| it)
+    }
+
     /// Whether its outcome is kept in a session. Steps between partitions and read-only commits have none.
     pub fn has_session(&self) -> bool {
         match self {
@@ -221,6 +238,12 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             Mutation::Coordinate(command) => command.weight(),
         }
     }
+}
+
+/// The number in a value that is decimal digits after an optional minus sign, if it fits.
+pub(crate) fn integer(value: &[u8]) -> Option<i64> {
+    let plausible = value.len() <= INTEGER_BYTES && !value.starts_with(b"+");
+    str::from_utf8(plausible.then_some(value)?).ok()?.parse().ok()
 }
 
 fn detached(changes: Vec<Change>) -> Vec<Change> {

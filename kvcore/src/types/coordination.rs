@@ -1,5 +1,5 @@
-//! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), restores (level 5) and
-//! splits (level 6).
+//! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), restores (level 5),
+//! splits (level 6) and increments that keep an expiry (level 8).
 
 use std::time::Duration;
 
@@ -59,6 +59,15 @@ pub enum Coordination<B = Bytes> {
     Seal(ReplicaId),
     /// Ensures that the split with this id, and every earlier one, never seals the partition.
     CancelSplit(ReplicaId),
+    /// Adds to the integer that a key holds, and keeps its expiry.
+    Increment {
+        /// The key.
+        key: B,
+        /// What to add.
+        by: i64,
+        /// The TTL for a key that has no expiry.
+        ttl: Option<Duration>,
+    },
 }
 
 /// A step of a restore. Each can be repeated, and answers whether the partition still takes the backup's keys.
@@ -95,7 +104,9 @@ impl<B: AsRef<[u8]>> Coordination<B> {
     /// What transactions must not have locked for it to apply.
     pub(crate) fn access(&self) -> Option<Access<'_>> {
         match self {
-            Coordination::Acquire { key, .. } => Some(Access::Write(key.as_ref())),
+            Coordination::Acquire { key, .. } | Coordination::Increment { key, .. } => {
+                Some(Access::Write(key.as_ref()))
+            }
             Coordination::SetTtl { key, .. } => Some(Access::Read(key.as_ref())),
             _ => None,
         }
@@ -111,7 +122,7 @@ impl<B: AsRef<[u8]>> Coordination<B> {
         let bytes = |key: &B| 16 + key.as_ref().len();
         64 + match self {
             Coordination::Acquire { key, value, .. } => bytes(key) + bytes(value),
-            Coordination::SetTtl { key, .. } => bytes(key),
+            Coordination::SetTtl { key, .. } | Coordination::Increment { key, .. } => bytes(key),
             Coordination::Restore(_, RestoreStep::Records(records)) => bytes(records),
             Coordination::Lease(..)
             | Coordination::Restore(..)

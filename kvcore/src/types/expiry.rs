@@ -32,6 +32,10 @@ pub enum Expiry {
     After(Duration),
     /// When this lease ends.
     Lease(LeaseId),
+    /// The key keeps its TTL or lease. A new key does not expire. Needs feature level 8.
+    Keep,
+    /// The key keeps its TTL or lease, and gets this TTL if it has neither. Needs feature level 8.
+    KeepOr(Duration),
 }
 
 impl Expiry {
@@ -47,6 +51,71 @@ impl Expiry {
             (Some(_), Some(_)) => Err(Error::new(
                 Kind::InvalidArgument,
                 "a key has a ttl or a lease, not both; omit one",
+            )),
+        }
+    }
+
+    /// Adds the argument `keep_ttl` to those of [`new`](Expiry::new).
+    ///
+    /// # Errors
+    /// `InvalidArgument` if it is set together with a TTL or a lease.
+    pub fn keeping(self, keep_ttl: bool) -> Result<Expiry> {
+        match self {
+            _ if !keep_ttl => Ok(self),
+            Expiry::Never => Ok(Expiry::Keep),
+            _ => Err(Error::new(
+                Kind::InvalidArgument,
+                "keep_ttl cannot be combined with a ttl or a lease; omit one",
+            )),
+        }
+    }
+
+    /// Whether it depends on the expiry that the key has.
+    pub(crate) fn keeps(self) -> bool {
+        matches!(self, Expiry::Keep | Expiry::KeepOr(_))
+    }
+
+    /// Its effect after an earlier write to the key in the same transaction.
+    pub(crate) fn following(self, earlier: Expiry) -> Expiry {
+        match (self, earlier) {
+            (Expiry::KeepOr(ttl), Expiry::Never) => Expiry::After(ttl),
+            (Expiry::KeepOr(_), Expiry::Keep) => self,
+            (Expiry::Keep | Expiry::KeepOr(_), _) => earlier,
+            _ => self,
+        }
+    }
+}
+
+/// What an increment or an update does with its key's expiry. Set at most one field.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct TtlOptions {
+    /// An update sets this TTL each time. An increment sets it only if the key has no expiry, and otherwise keeps that.
+    pub ttl: Option<Duration>,
+    /// Whether the key keeps its TTL or lease, or becomes permanent. If neither field is set, it becomes permanent, and the
+    /// client warns the first time that this removes an expiry.
+    pub keep_ttl: Option<bool>,
+}
+
+impl TtlOptions {
+    /// Keeps the key's TTL or lease.
+    pub const KEEP: TtlOptions = TtlOptions { ttl: None, keep_ttl: Some(true) };
+
+    /// Sets the field `ttl`.
+    pub fn ttl(ttl: Duration) -> TtlOptions {
+        TtlOptions { ttl: Some(ttl), keep_ttl: None }
+    }
+
+    pub(crate) fn for_update(self) -> Result<Expiry> {
+        Expiry::new(self.ttl, None)?.keeping(self.keep_ttl == Some(true))
+    }
+
+    pub(crate) fn for_increment(self) -> Result<Expiry> {
+        match (self.ttl, self.keep_ttl) {
+            (None, _) => self.for_update(),
+            (Some(ttl), None) => check_ttl(ttl).map(|()| Expiry::KeepOr(ttl)),
+            (Some(_), Some(_)) => Err(Error::new(
+                Kind::InvalidArgument,
+                "keep_ttl cannot be combined with a ttl; omit it: an increment sets the ttl once and then keeps it",
             )),
         }
     }

@@ -33,6 +33,8 @@ pub enum Bug {
     DroppedEvent,
     /// Elapsed time follows the wall clock.
     EarlyExpiry,
+    /// A get hides a key that may be overdue, and no operation logs its deletion.
+    UnloggedExpiry,
     /// Writes ignore their fence.
     UncheckedFence,
     /// A backup neither pauses writes nor confirms that its views are of one instant.

@@ -28,8 +28,11 @@ pub const SCALING: FeatureLevel = 6;
 /// Stored results, leases and subscriptions have an owner, who may use only its share of their limits.
 pub const OWNERS: FeatureLevel = 7;
 
+/// Writes can keep a key's expiry, and subscriptions record where their changes are in the journal.
+pub const KEEP_TTL: FeatureLevel = 8;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = OWNERS;
+pub const SUPPORTED: FeatureLevel = KEEP_TTL;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

@@ -208,8 +208,8 @@ pub(crate) fn check_expiry(expiry: Expiry, put: bool) -> Result<()> {
     match expiry {
         Expiry::Never => Ok(()),
         _ if !put => Err(Error::new(Kind::InvalidArgument, "only a put can have a ttl or a lease")),
-        Expiry::After(ttl) => check_ttl(ttl),
-        Expiry::Lease(_) => Ok(()),
+        Expiry::After(ttl) | Expiry::KeepOr(ttl) => check_ttl(ttl),
+        Expiry::Lease(_) | Expiry::Keep => Ok(()),
     }
 }
 

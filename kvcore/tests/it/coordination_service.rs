@@ -4,8 +4,9 @@ use kvcore::rpc::message::coordination_client::CoordinationClient;
 use kvcore::rpc::message::key_expiry::Expiry;
 use kvcore::rpc::message::watch_request::Target;
 use kvcore::rpc::message::{
-    ExpiringChange, GetTtlRequest, GrantLeaseRequest, KeyCheck, KeyExpiry, LeaseRequest,
-    LockRequest, SetTtlRequest, WatchEvent, WatchRequest, WatchResponse, WriteRequest,
+    ExpiringChange, GetTtlRequest, GrantLeaseRequest, IncrementKeepingTtlRequest, KeyCheck,
+    KeyExpiry, LeaseRequest, LockRequest, SetTtlRequest, WatchEvent, WatchRequest, WatchResponse,
+    WriteRequest,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
@@ -144,6 +145,26 @@ fn a_lock_fences_writes_until_its_ttl_is_over() {
         assert!(next.token > lock.token);
         assert_eq!(client.write(fenced).await.unwrap_err().code(), Code::Aborted);
         assert_eq!(client.set_ttl(shorten).await.unwrap_err().code(), Code::Aborted);
+    });
+    cluster.close();
+}
+
+#[test]
+fn increments_and_writes_keep_a_ttl() {
+    let cluster = Cluster::start(1, 4, false);
+    block_on(async {
+        let mut client = connect(&cluster, 0).await;
+        for (sum, ttl_ms) in (1..).zip([Some(HOUR_MS), Some(2 * HOUR_MS), None]) {
+            let request =
+                IncrementKeepingTtlRequest { key: "k".into(), ttl_ms, ..Default::default() };
+            assert_eq!(
+                client.increment_keeping_ttl(request).await.unwrap().into_inner().value,
+                sum
+            );
+        }
+        client.write_keeping_ttl(write("k", None)).await.unwrap();
+        let ttl = client.get_ttl(GetTtlRequest { key: "k".into() }).await.unwrap().into_inner();
+        assert!((HOUR_MS / 2..=HOUR_MS + 1).contains(&ttl.remaining_ms.unwrap()), "{ttl:?}");
     });
     cluster.close();
 }

@@ -12,6 +12,7 @@ mod coordination_service;
 mod disk_usage;
 mod errors;
 mod expiry;
+mod expiry_on_access;
 mod full;
 mod lifecycle;
 mod many;

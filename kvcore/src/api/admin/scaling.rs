@@ -9,6 +9,7 @@ use crate::client::Grouping;
 use crate::node::{self, Newcomer, ScalingPlan, ScalingStatus};
 use crate::rpc::message::{self, manage};
 use crate::types::config::{Rescale, Scaling};
+use crate::types::expiry::Expiry;
 use crate::types::{Change, Error, Kind, NodeId, PartitionId, Result};
 
 impl Client {
@@ -82,7 +83,7 @@ impl Client {
         changes: Vec<Change>,
         options: CallOptions,
     ) -> Op<Vec<Result<Changed>>> {
-        self.batch_by(Grouping::Leaf, changes, options)
+        self.batch_by(Grouping::Leaf, changes, Expiry::Never, options)
     }
 
     /// As [`get_many`](Client::get_many), but only the keys of one of today's partitions are read at one moment. After a

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use crate::api::client::{Changed, Client};
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client;
+use crate::client::{self, Grouping};
 use crate::types::expiry::{Expiry, Fence, Ttl};
 use crate::types::transaction::{Check, Part};
-use crate::types::{Change, Outcome, Revision};
+use crate::types::{Change, Outcome, Result, Revision};
 
 impl Client {
     /// As [`put`](Client::put), with a TTL or a lease, and only while a lock is held.
@@ -33,6 +33,22 @@ impl Client {
         self.start(move |client| async move {
             client::revision(client.write(write, fence, options.condition()?, timeout).await?)
         })
+    }
+
+    /// As [`batch`](Client::batch), or with `by_partition` as [`batch_by_partition`](Client::batch_by_partition), with one
+    /// expiry for all keys.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if a delete would get an expiry; as [`batch`](Client::batch) and [`put_with`](Client::put_with).
+    pub fn batch_with(
+        &self,
+        changes: Vec<Change>,
+        expiry: Expiry,
+        by_partition: bool,
+        options: CallOptions,
+    ) -> Op<Vec<Result<Changed>>> {
+        let grouping = if by_partition { Grouping::Leaf } else { Grouping::Root };
+        self.batch_by(grouping, changes, expiry, options)
     }
 
     /// As [`delete`](Client::delete), only while a lock is held.

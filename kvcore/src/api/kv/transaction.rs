@@ -6,7 +6,7 @@ use crate::api::client::{Changed, Client};
 use crate::api::config::options::{CallOptions, ScanOptions};
 use crate::api::execution::op::{self, Op};
 use crate::client;
-use crate::types::expiry::{Expiry, Fence};
+use crate::types::expiry::{Expiry, Fence, TtlOptions};
 use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Consistency, Error, Kind, Result};
 
@@ -89,11 +89,26 @@ impl Client {
     }
 
     /// Adds to the signed 64-bit integer that a key holds as decimal text, and returns the sum. An absent key counts as 0.
+    /// The key becomes permanent; [`increment_with`](Client::increment_with) keeps its expiry.
     ///
     /// # Errors
     /// `InvalidArgument` if the value is not such an integer or the sum overflows, in which case nothing changes;
     /// `Unsupported` below feature level 3; otherwise as [`put`](Client::put).
     pub fn increment(&self, key: Bytes, by: i64, options: CallOptions) -> Op<i64> {
+        self.increment_with(key, by, TtlOptions::default(), options)
+    }
+
+    /// As [`increment`](Client::increment), for a key that expires.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if both TTL options are set; `Unsupported` below feature level 8; as [`increment`](Client::increment).
+    pub fn increment_with(
+        &self,
+        key: Bytes,
+        by: i64,
+        ttl: TtlOptions,
+        options: CallOptions,
+    ) -> Op<i64> {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             if options.condition()?.is_some() {
@@ -102,7 +117,7 @@ impl Client {
                     "increment does not accept a condition (if_revision, if_absent)",
                 ));
             }
-            Ok(client.increment(None, key, by, timeout).await?.0)
+            Ok(client.increment(None, key, by, ttl, timeout).await?.0)
         })
     }
 
@@ -182,6 +197,16 @@ impl Transaction {
     pub fn put_with(&self, key: Bytes, value: Bytes, expiry: Expiry) -> Result<()> {
         self.client.opened()?;
         self.attempt.write_with(key, Some(value), expiry)
+    }
+
+    /// Reads an integer, buffers its sum with `by` and returns that; see [`Client::increment_with`]. The key keeps its expiry
+    /// unless `keep_ttl` is false. Unlike outside a transaction, concurrent increments of a key conflict.
+    ///
+    /// # Errors
+    /// As [`get`](Transaction::get) and [`Client::increment_with`], after which the commit fails too.
+    pub fn increment(&self, key: Bytes, by: i64, ttl: TtlOptions) -> Op<i64> {
+        let attempt = self.attempt.clone();
+        self.client.start(|_| async move { attempt.increment(key, by, ttl).await })
     }
 
     /// Makes the commit fail with `Conflict`, without a retry, if the lock is lost by then. Does not block.

@@ -10,6 +10,7 @@ use crate::api::client::{Client, Entry};
 use crate::api::config::options::CallOptions;
 use crate::api::execution::callbacks;
 use crate::api::execution::op::{self, Op};
+use crate::types::expiry::TtlOptions;
 use crate::types::{Consistency, Error, Kind, Result, Revision};
 
 /// A value that was found, and where what is made of it goes.
@@ -41,7 +42,7 @@ impl Client {
     /// Reads a value, applies `change`, and writes the result if the key is unchanged. Retries conflicts with
     /// backoff, within the call's timeout and for at most 1000 attempts. Returns the new revision, or `None` if
     /// `change` requested no write. `change` runs on a library thread and must not block. It may run several
-    /// times; only its last result is written.
+    /// times; only its last result is written. The key becomes permanent.
     ///
     /// # Errors
     /// `Conflict` if every attempt conflicted; `InvalidArgument` if there is a condition among the options; as
@@ -49,10 +50,24 @@ impl Client {
     pub fn update(
         &self,
         key: Bytes,
-        mut change: impl FnMut(Option<Entry>) -> Option<Bytes> + Send + 'static,
+        change: impl FnMut(Option<Entry>) -> Option<Bytes> + Send + 'static,
         options: CallOptions,
     ) -> Op<Option<Revision>> {
-        self.start_update(key, move |found| future::ready(Ok(change(found))), options)
+        self.update_with(key, change, TtlOptions::default(), options)
+    }
+
+    /// As [`update`](Client::update), for a key that expires.
+    ///
+    /// # Errors
+    /// As [`update`](Client::update) and [`put_with`](Client::put_with).
+    pub fn update_with(
+        &self,
+        key: Bytes,
+        mut change: impl FnMut(Option<Entry>) -> Option<Bytes> + Send + 'static,
+        ttl: TtlOptions,
+        options: CallOptions,
+    ) -> Op<Option<Revision>> {
+        self.start_update(key, move |found| future::ready(Ok(change(found))), ttl, options)
     }
 
     /// Like `update`, for a `change` that may block or fail. It is called and dropped on the callback thread;
@@ -66,8 +81,22 @@ impl Client {
         change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>> + Send + 'static,
         options: CallOptions,
     ) -> Op<Option<Revision>> {
+        self.update_apart_with(key, change, TtlOptions::default(), options)
+    }
+
+    /// As [`update_apart`](Client::update_apart), for a key that expires.
+    ///
+    /// # Errors
+    /// As [`update_apart`](Client::update_apart) and [`put_with`](Client::put_with).
+    pub fn update_apart_with(
+        &self,
+        key: Bytes,
+        change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>> + Send + 'static,
+        ttl: TtlOptions,
+        options: CallOptions,
+    ) -> Op<Option<Revision>> {
         let change = Apart::new(change);
-        self.start_update(key, move |found| change.call(found), options)
+        self.start_update(key, move |found| change.call(found), ttl, options)
     }
 
     /// Blocking form of `update`. `change` runs on the calling thread and may block; its error aborts the
@@ -79,11 +108,25 @@ impl Client {
     pub fn update_here(
         &self,
         key: Bytes,
+        change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>>,
+        options: CallOptions,
+    ) -> Result<Option<Revision>> {
+        self.update_here_with(key, change, TtlOptions::default(), options)
+    }
+
+    /// As [`update_here`](Client::update_here), for a key that expires.
+    ///
+    /// # Errors
+    /// As [`update_here`](Client::update_here) and [`put_with`](Client::put_with).
+    pub fn update_here_with(
+        &self,
+        key: Bytes,
         mut change: impl FnMut(Option<Entry>) -> Result<Option<Bytes>>,
+        ttl: TtlOptions,
         options: CallOptions,
     ) -> Result<Option<Revision>> {
         op::may_wait()?;
-        let update = self.begin_update(key, options);
+        let update = self.begin_update_with(key, ttl, options);
         let mut made = None;
         loop {
             match update.next(made).wait()? {
@@ -96,6 +139,11 @@ impl Client {
     /// Starts an update that is driven with [`Update::next`], for callers that can neither block nor take
     /// callbacks.
     pub fn begin_update(&self, key: Bytes, options: CallOptions) -> Update {
+        self.begin_update_with(key, TtlOptions::default(), options)
+    }
+
+    /// As [`begin_update`](Client::begin_update), for a key that expires.
+    pub fn begin_update_with(&self, key: Bytes, ttl: TtlOptions, options: CallOptions) -> Update {
         // There is one question at a time.
         let (ask, questions) = mpsc::channel::<Question>(1);
         let ask = move |found| {
@@ -104,7 +152,7 @@ impl Client {
             drop(ask.try_send((found, answer)));
             async move { Ok(made.await.ok().flatten()) }
         };
-        let update = self.start_update(key, ask, options);
+        let update = self.start_update(key, ask, ttl, options);
         let state = Arc::new(Mutex::new(State { update, questions, answer: None }));
         Update { client: self.clone(), state }
     }
@@ -113,6 +161,7 @@ impl Client {
         &self,
         key: Bytes,
         mut change: impl FnMut(Option<Entry>) -> F + Send + 'static,
+        ttl: TtlOptions,
         options: CallOptions,
     ) -> Op<Option<Revision>>
     where
@@ -130,7 +179,7 @@ impl Client {
                 let consistency = Consistency::Linearizable;
                 change(found.map(|(value, revision)| Entry { value, revision, consistency }))
             };
-            client.update(key, change, timeout).await
+            client.update(key, change, ttl, timeout).await
         })
     }
 }

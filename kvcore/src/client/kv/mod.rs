@@ -1,11 +1,13 @@
-//! Reads, and operations on many keys.
+//! Reads, read-modify-writes, and operations on many keys.
 //!
 //! - `get` reads one key.
 //! - `multi_key` splits a call by partition.
 //! - `scan` merges pages from all partitions.
 //! - `prefix` counts and deletes by prefix.
+//! - `read_modify_write` increments and updates one key.
 
 pub(super) mod get;
 pub(super) mod multi_key;
 mod prefix;
+mod read_modify_write;
 pub(super) mod scan;

@@ -13,6 +13,8 @@ use super::get::{Found, found};
 use crate::client::operations::{Attempt, Client, unexpected};
 use crate::client::retry::LONGEST;
 use crate::rpc::message::{self, execute, executed};
+use crate::types::expiry::Expiry;
+use crate::types::transaction::Part;
 use crate::types::{
     Change, Consistency, Error, Freshness, Kind, Mutation, Outcome, PartitionId, Result, limits,
 };
@@ -147,10 +149,11 @@ impl Client {
         changes: Vec<Change>,
         timeout: Duration,
     ) -> Result<Vec<Result<Outcome>>> {
-        self.batch_by(Grouping::Root, attempt, changes, timeout).await
+        self.batch_by(Grouping::Root, attempt, changes, Expiry::Never, timeout).await
     }
 
-    /// The same with a choice of what is one step. Only roots are the same for every attempt of a caller's session.
+    /// The same with a choice of what is one step, and one expiry for all changes. Only roots are the same for every attempt
+    /// of a caller's session.
     ///
     /// # Errors
     /// As [`batch_as`](Client::batch_as).
@@ -159,11 +162,15 @@ impl Client {
         grouping: Grouping,
         attempt: Option<Attempt>,
         changes: Vec<Change>,
+        expiry: Expiry,
         timeout: Duration,
     ) -> Result<Vec<Result<Outcome>>> {
         attempt.as_ref().map_or(Ok(()), Attempt::check)?;
         self.limits.check_changes(&changes)?;
-        let _room = self.in_flight.take(changes.iter().map(Change::weight).sum())?;
+        limits::check_expiry(expiry, changes.iter().all(|it| matches!(it, Change::Put { .. })))?;
+        // With an expiry each part is a commit, which counts its own bytes.
+        let counted = changes.iter().filter(|_| expiry == Expiry::Never);
+        let _room = self.in_flight.take(counted.map(Change::weight).sum())?;
         let deadline = Instant::now() + timeout.min(LONGEST);
         let grouping = if attempt.is_some() { Grouping::Root } else { grouping };
         let keys = changes.iter().map(Change::key);
@@ -171,7 +178,7 @@ impl Client {
         let changes = &changes;
         let parts = places.into_iter().map(|(partition, places)| async move {
             let part = places.iter().filter_map(|place| changes.get(*place)).cloned().collect();
-            let outcomes = self.change(attempt, partition, part, deadline).await;
+            let outcomes = self.change(attempt, partition, part, expiry, deadline).await;
             let outcomes = match outcomes {
                 Ok(outcomes) if outcomes.len() == places.len() => {
                     outcomes.into_iter().map(Ok).collect()
@@ -190,9 +197,16 @@ impl Client {
         attempt: Option<Attempt>,
         partition: PartitionId,
         changes: Vec<Change>,
+        expiry: Expiry,
         deadline: Instant,
     ) -> Result<Vec<Outcome>> {
         let left = deadline.saturating_duration_since(Instant::now());
+        if expiry != Expiry::Never {
+            let expiries = changes.iter().map(|_| expiry).collect();
+            return self
+                .commit_fenced(attempt, Part { expiries, ..Part::new([], changes) }, None, left)
+                .await;
+        }
         let mutation = Mutation::Batch { changes };
         let outcome = match attempt {
             Some(attempt) => self.command(Some(partition), attempt.command(mutation), left).await?,

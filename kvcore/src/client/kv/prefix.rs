@@ -9,6 +9,7 @@ use super::multi_key::Grouping;
 use super::scan::{Query, Scan, behind, fetch, just_behind};
 use crate::client::operations::Client;
 use crate::rpc::message;
+use crate::types::expiry::Expiry;
 use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, limits};
 
 /// Partitions that are counted at once.
@@ -108,7 +109,7 @@ impl Client {
         }
         let deletes = pairs.into_iter().map(|pair| Change::Delete { key: pair.key }).collect();
         let mut errors = Vec::new();
-        for outcome in self.batch_by(Grouping::Leaf, None, deletes, timeout).await? {
+        for outcome in self.batch_by(Grouping::Leaf, None, deletes, Expiry::Never, timeout).await? {
             match outcome {
                 Ok(outcome) => *deleted += u64::from(outcome == Outcome::Deleted { existed: true }),
                 Err(error) => errors.push(error),

@@ -105,6 +105,8 @@ impl Buffer {
             bytes,
         )?;
         self.write_bytes = bytes;
+        let earlier = replaced.map(|_| self.expiries.get(&key).copied().unwrap_or_default());
+        let expiry = earlier.map_or(expiry, |earlier| expiry.following(earlier));
         match expiry {
             Expiry::Never => self.expiries.remove(&key),
             _ => self.expiries.insert(key.clone(), expiry),

@@ -8,6 +8,7 @@
 
 mod buffer;
 pub(super) mod commit;
+mod increment;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -23,7 +23,6 @@ use super::host::Host;
 use super::outbox::Outbox;
 use super::pinned_views::PinnedViews;
 use super::poll_rate::PollRate;
-use crate::partition::ExpiryLimit;
 use crate::types::Seam;
 use crate::types::config::NodeOptions;
 
@@ -49,7 +48,6 @@ pub(super) struct KvService {
     pub(super) host: Arc<Host>,
     pub(super) disk: Arc<Disk>,
     pub(super) outbox: Outbox,
-    pub(super) expiry: ExpiryLimit,
     /// Leases that leaders here have ended because they were not renewed.
     pub(super) leases_expired: AtomicU64,
     pub(super) seam: Seam,

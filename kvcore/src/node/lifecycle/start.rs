@@ -477,7 +477,6 @@ impl Ground {
                 host: host.clone(),
                 disk: disk.clone(),
                 outbox: Default::default(),
-                expiry: Default::default(),
                 leases_expired: Default::default(),
                 seam: self.seam.clone(),
             },

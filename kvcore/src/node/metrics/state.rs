@@ -72,7 +72,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("transactions_prepared", count(core.host.replicas().iter().map(|replica| replica.prepared_transactions()).sum()), "Transactions that hold locks, summed over this node's replicas."),
         ("transaction_lock_waits_total", Some(core.service.outbox.contended.load(Ordering::Relaxed)), "Times that a commit coordinated here waited for other transactions."),
         ("transaction_recoveries_total", Some(core.service.outbox.recoveries.load(Ordering::Relaxed)), "Times that a leader here acted on a transaction that was unfinished for 250 ms."),
-        ("keys_expired_total", Some(core.service.expiry.deleted()), "Keys that leaders here have deleted because their TTL or lease was over."),
+        ("keys_expired_total", Some(core.service.host.expiry.deleted()), "Keys that leaders here have deleted because their TTL or lease was over."),
         ("leases", led(&Replica::leases), "Leases in the partitions that this node leads."),
         ("leases_expired_total", Some(core.service.leases_expired.load(Ordering::Relaxed)), "Leases that leaders here have ended because they were not renewed."),
         ("lock_waiters", led(&Replica::lock_waiters), "Requests that wait here for a lock or an election."),

@@ -18,6 +18,7 @@ use crate::client::{Attempt, Client, Found, Pair, Query, Scan, WatchLimits, Way,
 use crate::node::admin::ring_status::parse;
 use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
+use crate::types::expiry::TtlOptions;
 use crate::types::transaction::Part;
 use crate::types::{
     Budget, Change, Consistency, Error, Freshness, Kind, Limits, Mutation, Outcome, Owner, Result,
@@ -370,8 +371,9 @@ impl rpc::Front for Front {
         let client = self.writer(&call.origin);
         async move {
             let (numbered, by) = (request.attempt.map(attempt), request.by.unwrap_or(1));
+            let permanent = TtlOptions { ttl: None, keep_ttl: Some(false) };
             let (value, revision) =
-                client.increment(numbered, request.key, by, call.left()).await?;
+                client.increment(numbered, request.key, by, permanent, call.left()).await?;
             Ok(message::IncrementResponse { value, revision })
         }
         .boxed()

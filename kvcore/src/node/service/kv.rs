@@ -261,6 +261,7 @@ async fn write(
         Some(
             execute::Operation::Commit(_)
             | execute::Operation::CommitExpiring(_)
+            | execute::Operation::CommitKeeping(_)
             | execute::Operation::Reserve(_)
             | execute::Operation::Participate(_),
         ) => {
@@ -278,15 +279,22 @@ async fn write(
     service.disk.space.admit(removes)?;
     let admitted = if removes { None } else { service.disk.storage.admit(growth(&execute))? };
     let held = Box::new((room, admitted));
-    let mut command = Command::try_from(execute)?;
+    let (report_expiry, mut command) = (execute.report_expiry, Command::try_from(execute)?);
     command.mutation = command.mutation.detached();
+    let had_expiry = match command.mutation.key().filter(|_| report_expiry) {
+        Some(key) => Box::pin(replica.has_expiry(key)).await.unwrap_or(false),
+        None => false,
+    };
     let outcome = match command.mutation {
         Mutation::Delete { if_revision: Some(_), .. } => {
             Box::pin(replica.release(command, held, timeout)).await?
         }
         _ => replica.write_in_turn(command, held, timeout).await?,
     };
-    convert::executed(outcome, service.cluster.state().epoch())
+    Ok(message::Executed {
+        had_expiry,
+        ..convert::executed(outcome, service.cluster.state().epoch())?
+    })
 }
 
 #[cfg(test)]

@@ -40,10 +40,12 @@ enum Lookup {
     Cached(Answer),
     /// The read, which blocks.
     OnDisk(DiskRead),
-    Locked,
+    /// It would have to wait for a transaction or for expiry.
+    Deferred,
 }
 
-type DiskRead = Box<dyn FnOnce() -> Result<Answer> + Send>;
+/// Gives `None` if the read turns out to be deferred.
+type DiskRead = Box<dyn FnOnce() -> Result<Option<Answer>> + Send>;
 
 pub(super) async fn run(
     cluster: &ClusterView,
@@ -78,7 +80,7 @@ pub(super) async fn run(
                 result.result = admit(&room, answer);
             }
             Ok(Lookup::OnDisk(read)) => on_disk.push((place, read)),
-            Ok(Lookup::Locked) => {}
+            Ok(Lookup::Deferred) => {}
             Err(error) => drop(damaged(cluster, host, replica, error)),
         }
     }
@@ -153,22 +155,30 @@ fn look_up_key(
     try_cache: bool,
 ) -> Result<Lookup> {
     if replica.is_key_locked(key, how) {
-        return Ok(Lookup::Locked);
+        return Ok(Lookup::Deferred);
     }
-    if try_cache && let Some(found) = replica.get_cached(key)? {
+    if try_cache
+        && replica.is_overdue_cached(key, how)? == Some(false)
+        && let Some(found) = replica.get_cached(key)?
+    {
         return Ok(Lookup::Cached(Answer::Value(value(found, how))));
     }
     let (replica, key) = (replica.clone(), key.clone());
-    Ok(Lookup::OnDisk(Box::new(move || Ok(Answer::Value(value(replica.get(&key)?, how))))))
+    Ok(Lookup::OnDisk(Box::new(move || match replica.is_overdue(&key, how)? {
+        true => Ok(None),
+        false => Ok(Some(Answer::Value(value(replica.get(&key)?, how)))),
+    })))
 }
 
 fn look_up_page(replica: &Arc<Replica>, scan: &message::Scan, how: Consistency) -> Result<Lookup> {
     let (span, count_only) = (span(scan), scan.count_only);
-    let Some(moment) = replica.moment_unless_locked(&span, how)? else { return Ok(Lookup::Locked) };
+    let Some(moment) = replica.moment_unless_locked(&span, how)? else {
+        return Ok(Lookup::Deferred);
+    };
     let answer = move |found| Answer::Page(convert::pack(&page(found, count_only, how)));
     Ok(match moment.page_cached(&span)? {
         Some(found) => Lookup::Cached(answer(found)),
-        None => Lookup::OnDisk(Box::new(move || moment.page(&span).map(answer))),
+        None => Lookup::OnDisk(Box::new(move || moment.page(&span).map(answer).map(Some))),
     })
 }
 
@@ -184,7 +194,7 @@ async fn read_from_disk(
         let room = room.clone();
         parts.push(readers.read(move || {
             let wanted = part.into_iter().take_while(|_| has_room(&room));
-            let admitted = |read: DiskRead| read().map(|answer| admit(&room, answer));
+            let admitted = |read: DiskRead| read().map(|answer| admit(&room, answer?));
             Ok(wanted.map(|(place, read)| (place, admitted(read))).collect::<Vec<_>>())
         }));
     }

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::earliest::Earliest;
 use super::leases::Leases;
 use crate::engine::{Batch, Family, View, holds, keys};
 use crate::partition::apply::Partition;
@@ -36,17 +36,6 @@ pub enum Expires {
 
 /// The record of a key: at most the entries of its value and of one staged value.
 pub(in crate::partition) type Record = Vec<(Revision, Expires)>;
-
-/// A lower bound of the deadline index, as deadline and revision; `None` if the index is empty. Clones share it.
-#[derive(Clone, Default)]
-pub(in crate::partition) struct Earliest(pub(super) Arc<Mutex<Option<[u64; 2]>>>);
-
-impl Earliest {
-    pub(super) fn lower(&self, to: Option<[u64; 2]>) {
-        let mut earliest = self.0.lock();
-        *earliest = earliest.iter().copied().chain(to).min();
-    }
-}
 
 /// What apply keeps in memory.
 #[derive(Default)]
@@ -74,7 +63,9 @@ impl State {
             records::decode_or_default(view.get(Family::Meta, &keys::elapsed_time(group))?)?;
         self.applied.set(self.elapsed);
         self.used = holds(view, Family::Meta, keys::expiry_range(group))?;
-        self.earliest.lower(self.used.then_some([0, 0]));
+        if self.used {
+            self.earliest.note(Some([0, 0]));
+        }
         self.leases.load(view, group)
     }
 
@@ -105,8 +96,8 @@ impl State {
 
     pub(in crate::partition) fn written(&mut self) {
         self.records = HashMap::new();
-        if self.added.is_some() {
-            self.earliest.lower(self.added.take());
+        if self.used {
+            self.earliest.note(self.added.take());
         }
     }
 }
@@ -148,6 +139,14 @@ impl Partition {
                 self.set_ttl(key, revision, ttl.filter(|_| revision != 0), batch)?;
                 Ok(Outcome::Found(revision != 0))
             }
+            Coordination::Increment { key, by, ttl } => {
+                let expires = self.expires(key, ttl.map_or(Expiry::Keep, Expiry::KeepOr), batch)?;
+                let outcome = self.increment(key, by, batch)?;
+                if let Outcome::Incremented { revision, .. } = outcome {
+                    self.edit(key, &|_| false, expires.map(|it| (revision, it)), batch)?;
+                }
+                Ok(outcome)
+            }
             Coordination::Lease(lease, step) => {
                 self.expiry.leases.apply(self.group, lease, step, owner, now, batch)
             }
@@ -169,29 +168,55 @@ impl Partition {
         ttl: Option<Duration>,
         batch: &mut Batch,
     ) -> Result<()> {
-        let added = ttl.and_then(|ttl| self.expires(Expiry::After(ttl)));
+        let added = self.expires(key, ttl.map_or(Expiry::Never, Expiry::After), batch)?;
         self.edit(key, &|_| false, added.map(|expires| (revision, expires)), batch).map(drop)
     }
 
-    fn expires(&self, expiry: Expiry) -> Option<Expires> {
-        match expiry {
-            Expiry::Never => None,
-            Expiry::After(ttl) => Some(Expires::At(deadline(self.expiry.elapsed.micros, ttl))),
-            Expiry::Lease(lease) => Some(Expires::With(lease)),
+    /// When the next value of a key expires. To be asked before it is written.
+    fn expires(&mut self, key: &[u8], expiry: Expiry, batch: &Batch) -> Result<Option<Expires>> {
+        if expiry.keeps() {
+            let current = self.stored(key, batch)?.revision;
+            let record = self.record(&keys::expiry(self.group, key))?;
+            if let Some((_, kept)) = record.into_iter().find(|(of, _)| *of == current) {
+                return Ok(Some(kept));
+            }
         }
+        Ok(match expiry {
+            Expiry::Never | Expiry::Keep => None,
+            Expiry::After(ttl) | Expiry::KeepOr(ttl) => {
+                Some(Expires::At(deadline(self.expiry.elapsed.micros, ttl)))
+            }
+            Expiry::Lease(lease) => Some(Expires::With(lease)),
+        })
+    }
+
+    /// When each write of a transaction expires. To be asked before any is installed.
+    pub(in crate::partition) fn expiries(
+        &mut self,
+        part: &Part<&[u8]>,
+        batch: &Batch,
+    ) -> Result<Vec<Option<Expires>>> {
+        let mut earlier = HashMap::new();
+        let all =
+            part.writes.iter().map(Change::key).zip(part.expiries.iter()).map(|(key, expiry)| {
+                let combined = earlier.entry(key).or_insert(Expiry::Keep);
+                *combined = expiry.following(*combined);
+                self.expires(key, *combined, batch)
+            });
+        all.collect()
     }
 
     /// Records the expiries of a transaction's writes, which have been installed or else are staged.
     pub(in crate::partition) fn set_expiries(
         &mut self,
         part: &Part<&[u8]>,
+        expiries: Vec<Option<Expires>>,
         first_revision: Revision,
         batch: &mut Batch,
     ) -> Result<()> {
         let revisions = revisions(first_revision, self.split.step());
-        let writes = part.writes.iter().zip(revisions).zip(part.expiries.iter());
-        for ((write, revision), expiry) in writes {
-            if let (Change::Put { key, .. }, Some(expires)) = (write, self.expires(expiry)) {
+        for ((write, revision), expires) in part.writes.iter().zip(revisions).zip(expiries) {
+            if let (Change::Put { key, .. }, Some(expires)) = (write, expires) {
                 let current = self.stored(key, batch)?.revision;
                 self.edit(key, &|(of, _)| of == current, Some((revision, expires)), batch)?;
             }
@@ -244,17 +269,11 @@ impl Partition {
         add: Option<(Revision, Expires)>,
         batch: &mut Batch,
     ) -> Result<Record> {
-        let (group, state) = (self.group, &mut self.expiry);
-        if !state.used && add.is_none() {
+        if !self.expiry.used && add.is_none() {
             return Ok(Vec::new());
         }
-        let stored_at = keys::expiry(group, key);
-        let before = match state.records.remove(&stored_at) {
-            Some(record) => record,
-            None if !state.used => Vec::new(),
-            None => records::decode_or_default(self.read(Family::Meta, &stored_at)?)?,
-        };
-        let state = &mut self.expiry;
+        let (group, stored_at) = (self.group, keys::expiry(self.group, key));
+        let (before, state) = (self.record(&stored_at)?, &mut self.expiry);
         let (mut record, removed): (Record, Record) = before.into_iter().partition(|it| keep(*it));
         removed.iter().for_each(|entry| batch.delete(Family::Meta, index_key(group, *entry)));
         if let Some(entry) = add {
@@ -273,6 +292,15 @@ impl Partition {
         }
         state.records.insert(stored_at, record);
         Ok(removed)
+    }
+
+    /// A key's record, including the batch under construction.
+    fn record(&self, stored_at: &[u8]) -> Result<Record> {
+        match self.expiry.records.get(stored_at) {
+            Some(record) => Ok(record.clone()),
+            None if !self.expiry.used => Ok(Vec::new()),
+            None => records::decode_or_default(self.read(Family::Meta, stored_at)?),
+        }
     }
 
     /// Reads what was not prefetched.

@@ -3,7 +3,7 @@
 //! Every replica reads two records for each key. Unlimited, a mass expiry in all partitions at once would delay other
 //! calls by seconds.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -18,12 +18,17 @@ const COUNTED: Duration = Duration::from_millis(250);
 pub struct ExpiryLimit {
     in_flight: Semaphore,
     deleted: AtomicU64,
+    suspended: AtomicBool,
 }
 
 impl Default for ExpiryLimit {
     fn default() -> ExpiryLimit {
         let workers = Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers());
-        ExpiryLimit { in_flight: Semaphore::new(KEYS * workers.max(1)), deleted: AtomicU64::new(0) }
+        ExpiryLimit {
+            in_flight: Semaphore::new(KEYS * workers.max(1)),
+            deleted: AtomicU64::new(0),
+            suspended: AtomicBool::new(false),
+        }
     }
 }
 
@@ -39,6 +44,15 @@ impl ExpiryLimit {
         }
         drop(permit);
         expiry.await
+    }
+
+    /// Keeps operations from logging the expiry of their keys, or allows it again.
+    pub fn suspend(&self, suspended: bool) {
+        self.suspended.store(suspended, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.suspended.load(Ordering::Relaxed)
     }
 
     pub(super) fn count(&self, deleted: u32) {

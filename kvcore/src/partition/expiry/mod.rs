@@ -3,11 +3,15 @@
 //! - `apply` keeps the expiry records of keys, and deletes keys that are due. It is deterministic.
 //! - `leases` is the replicated table of the leases whose home is this partition.
 //! - `sweep` finds due keys at the leader and proposes their deletion, within the node's `limit`.
+//! - `access` does so for the keys of an operation that comes before the sweep.
+//! - `earliest` tells both whether any key can be due.
 //! - `waiters` queues requests for a held lock at the leader. It is advisory and not replicated.
 //!
 //! Values are stored as ever. An expiry applies to one revision of a key, so a plain put clears it without reading.
 
+mod access;
 pub(super) mod apply;
+mod earliest;
 pub(super) mod leases;
 mod limit;
 mod sweep;

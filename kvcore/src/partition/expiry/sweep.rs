@@ -11,9 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::apply::{Earliest, State};
+use super::apply::State;
+use super::earliest::Earliest;
 use super::leases::{LeaseState, Leases};
 use super::limit::ExpiryLimit;
 use crate::engine::{Family, keys};
@@ -27,9 +29,11 @@ use crate::types::transaction::Access;
 use crate::types::{Error, Outcome, Owner, ReplicaId, Result};
 
 /// Keys per command: under the node's limit, and at most. Their bytes at most.
-const KEYS: usize = 128;
-const MOST_KEYS: usize = 1000;
-const KEY_BYTES: usize = 256 * 1024;
+pub(super) const KEYS: usize = 128;
+pub(super) const MOST_KEYS: usize = 1000;
+pub(super) const KEY_BYTES: usize = 256 * 1024;
+/// Commands that operations have in flight for their overdue keys. More would fill the proposal queue.
+const ON_ACCESS: usize = 256;
 /// A new leader gives the holders of earlier leases this long to find it and renew. So does one that was stalled.
 const GRACE: Duration = Duration::from_secs(3);
 const STALL: Duration = Duration::from_secs(1);
@@ -43,7 +47,9 @@ type Attachments = Arc<Mutex<BTreeSet<(LeaseId, u64)>>>;
 /// What a replica keeps for expiry besides the replicated state.
 pub(in crate::partition) struct Sweeper {
     stamper: Stamper,
-    earliest: Earliest,
+    pub(super) earliest: Earliest,
+    pub(super) limit: Arc<ExpiryLimit>,
+    pub(super) on_access: Semaphore,
     leases: Leases,
     expiries_set: Arc<AtomicUsize>,
     /// Held while due keys are deleted.
@@ -71,15 +77,6 @@ impl Drop for Attaching {
     }
 }
 
-/// The part of the deadline index that a sweep has yet to clear. It is handed back when the sweep ends or is cancelled.
-struct Uncleared<'a>(&'a Earliest, Option<[u64; 2]>);
-
-impl Drop for Uncleared<'_> {
-    fn drop(&mut self) {
-        self.0.lower(self.1);
-    }
-}
-
 /// The keys of the next command, and how many of them count towards the node's limit. Each expiry that was set since the
 /// last command exempts two keys, so that the limit cannot make the sweep slower than a steady stream of writes.
 fn step(expiries_set: usize) -> (usize, usize) {
@@ -89,9 +86,15 @@ fn step(expiries_set: usize) -> (usize, usize) {
 }
 
 impl Sweeper {
-    pub(in crate::partition) fn new(state: &State, stamper: Stamper) -> Sweeper {
+    pub(in crate::partition) fn new(
+        state: &State,
+        stamper: Stamper,
+        limit: Arc<ExpiryLimit>,
+    ) -> Sweeper {
         Sweeper {
             stamper,
+            limit,
+            on_access: Semaphore::new(ON_ACCESS),
             earliest: state.earliest.clone(),
             leases: state.leases.clone(),
             expiries_set: state.set.clone(),
@@ -106,7 +109,7 @@ impl Sweeper {
 impl Replica {
     /// Whether any key or lease here may have a deadline.
     pub fn has_deadlines(&self) -> bool {
-        self.sweeper.earliest.0.lock().is_some() || self.leases() > 0
+        self.sweeper.earliest.deadline().is_some() || self.leases() > 0
     }
 
     /// The number of leases whose home is this partition.
@@ -126,8 +129,8 @@ impl Replica {
 
     /// Whether [`expire_keys`](Replica::expire_keys) has anything to do.
     pub fn expiry_is_due(&self) -> bool {
-        let earliest = *self.sweeper.earliest.0.lock();
-        earliest.is_some_and(|[deadline, _]| self.time_until(deadline).is_zero())
+        let earliest = self.sweeper.earliest.deadline();
+        earliest.is_some_and(|deadline| self.time_until(deadline).is_zero())
             || self.has_deadlines() && self.sweeper.stamper.tick_is_due()
     }
 
@@ -155,14 +158,14 @@ impl Replica {
     ///
     /// # Errors
     /// As [`write`](Replica::write) and [`read`](Replica::read).
-    pub async fn expire_keys(&self, limit: &ExpiryLimit) -> Result<()> {
+    pub async fn expire_keys(&self) -> Result<()> {
         let (sweeper, group) = (&self.sweeper, self.group().tag().group);
         let _running = sweeper.running.lock().await;
-        let mut uncleared = Uncleared(&sweeper.earliest, sweeper.earliest.0.lock().take());
+        let mut uncleared = sweeper.earliest.sweep();
         if let Some(from) = uncleared.1 {
             let later = keys::by_deadline(group, [sweeper.stamper.now().saturating_add(1), 0]);
             let due = keys::by_deadline(group, from)..later.clone();
-            let mut first = self.clear(due, None, limit).await?;
+            let mut first = self.clear(due, None).await?;
             if first.is_none() {
                 let rest = later..keys::by_deadline(group, [u64::MAX; 2]);
                 first = self.index(rest, 1).await?.pop().map(|(key, _)| key);
@@ -181,7 +184,6 @@ impl Replica {
         &self,
         mut range: Range<Vec<u8>>,
         ended: Option<LeaseId>,
-        limit: &ExpiryLimit,
     ) -> Result<Option<Bytes>> {
         let expiries_set = || self.sweeper.expiries_set.load(Ordering::Relaxed);
         let (mut left, mut seen) = (None, expiries_set());
@@ -192,7 +194,7 @@ impl Replica {
                 self.index(range.clone(), most).await?.into_iter().unzip();
             let Some(last) = index.last() else { return Ok(left) };
             range.start = [last.as_ref(), &[0]].concat();
-            let skipped = self.expire(keys.clone(), counted, ended, limit).await?;
+            let skipped = self.expire(keys.clone(), counted, ended).await?;
             if skipped {
                 // Without a reservation, a steady stream of transactions could keep a key locked for ever.
                 let locked = |key: &Bytes| self.locks.blocks([Access::Write(key)].into_iter());
@@ -204,7 +206,7 @@ impl Replica {
                     && self.reserve(Owner::NONE, priority, footprint, TURN_WAIT, TURN_WAIT).await
                 {
                     // The reservation would lapse while it waits for the limit.
-                    self.expire(locked, 0, ended, limit).await?;
+                    self.expire(locked, 0, ended).await?;
                 }
             }
             if skipped && left.is_none() {
@@ -214,13 +216,13 @@ impl Replica {
     }
 
     /// Proposes one expiry, of whose keys up to `counted` count towards the limit. True if it skipped a key.
-    async fn expire(
+    pub(super) async fn expire(
         &self,
         keys: Vec<Bytes>,
         counted: usize,
         ended: Option<LeaseId>,
-        limit: &ExpiryLimit,
     ) -> Result<bool> {
+        let limit = &self.sweeper.limit;
         let command = Coordination::Expire { keys: keys.clone(), ended };
         let outcome = limit.run(counted.min(keys.len()), self.submit(command).boxed()).await?;
         let Outcome::Expired { deleted, skipped } = outcome.into_result()? else {
@@ -279,7 +281,7 @@ impl Replica {
     ///
     /// # Errors
     /// As [`expire_keys`](Replica::expire_keys).
-    pub async fn release_lease(&self, lease: LeaseId, limit: &ExpiryLimit) -> Result<()> {
+    pub async fn release_lease(&self, lease: LeaseId) -> Result<()> {
         let term = self.term()?;
         let earlier = (lease, 0)..(lease, self.sweeper.serial.load(Ordering::SeqCst));
         while self.sweeper.attaching.lock().range(earlier.clone()).next().is_some() {
@@ -291,7 +293,7 @@ impl Replica {
         }
         let group = self.group().tag().group;
         let all = keys::by_lease(group, [lease.0, 0])..keys::by_lease(group, [lease.0, u64::MAX]);
-        while self.clear(all.clone(), Some(lease), limit).await?.is_some() {
+        while self.clear(all.clone(), Some(lease)).await?.is_some() {
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())

@@ -110,8 +110,9 @@ impl Partition {
             return Ok(failed);
         }
         let (first_revision, own) = self.assign_revisions(&part.writes, batch)?;
+        let expiries = self.expiries(part, batch)?;
         self.install(&part.writes, first_revision, batch)?;
-        self.set_expiries(part, first_revision, batch)?;
+        self.set_expiries(part, expiries, first_revision, batch)?;
         let Some(Votes::Prepared { attempt, writers, results }) = votes else {
             return Ok(Outcome::Committed { nonce: 0, results: own });
         };
@@ -140,7 +141,8 @@ impl Partition {
             return Ok(failed);
         }
         let (first_revision, results) = self.assign_revisions(&part.writes, batch)?;
-        self.set_expiries(part, first_revision, batch)?;
+        let expiries = self.expiries(part, batch)?;
+        self.set_expiries(part, expiries, first_revision, batch)?;
         let record = Record::Prepared { attempt, first_revision, part: part.clone() }.encode()?;
         batch.put(Family::Meta, keys::prepared(self.group, attempt), &record);
         let (footprint, record) = (locked(part).collect(), record.into_boxed_slice().into());

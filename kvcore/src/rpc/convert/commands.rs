@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::coordination::{self, expiries, expiries_to_wire, millis};
 use super::required;
 use crate::rpc::message::{self, commit_check, execute, executed, outcome};
+use crate::types::expiry::Expiry;
 use crate::types::transaction::{Check, Part, Priority};
 use crate::types::{
     Change, Command, Epoch, Error, Kind, Mutation, Outcome, Owner, PartitionId, Result, SessionId,
@@ -31,6 +32,9 @@ impl From<Command> for message::Execute {
             Mutation::Commit { part, priority, .. } if part.expiries.is_empty() => {
                 Some(execute::Operation::Commit(commit(part, priority)))
             }
+            Mutation::Commit { part, priority, .. } if part.expiries.iter().any(Expiry::keeps) => {
+                Some(execute::Operation::CommitKeeping(commit(part, priority)))
+            }
             Mutation::Commit { part, priority, .. } => {
                 Some(execute::Operation::CommitExpiring(commit(part, priority)))
             }
@@ -44,6 +48,7 @@ impl From<Command> for message::Execute {
             lowest_unanswered: command.lowest_unanswered,
             not_after_ms: command.not_after_ms,
             hops: 0,
+            report_expiry: false,
             owner: command.owner.0,
             operation,
         }
@@ -71,13 +76,13 @@ impl TryFrom<message::Execute> for Command {
             execute::Operation::Coordinate(coordinate) => {
                 Mutation::Coordinate(coordination::from_wire(coordinate)?)
             }
-            execute::Operation::Commit(commit) | execute::Operation::CommitExpiring(commit) => {
-                Mutation::Commit {
-                    part: part_of(&commit)?,
-                    votes: None,
-                    priority: commit.priority.map(Into::into),
-                }
-            }
+            execute::Operation::Commit(commit)
+            | execute::Operation::CommitExpiring(commit)
+            | execute::Operation::CommitKeeping(commit) => Mutation::Commit {
+                part: part_of(&commit)?,
+                votes: None,
+                priority: commit.priority.map(Into::into),
+            },
             execute::Operation::Reserve(_)
             | execute::Operation::Participate(_)
             | execute::Operation::Restore(_)

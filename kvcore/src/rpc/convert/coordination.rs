@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::required;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::lease_call::Action;
-use crate::rpc::message::{self, execute, key_expiry};
+use crate::rpc::message::{self, execute, write_expiry};
 use crate::types::coordination::{Coordination, LeaseStep};
 use crate::types::expiry::{Expiries, Expiry, LeaseId, Ttl};
 use crate::types::watch::Filter;
@@ -44,6 +44,9 @@ pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
         Coordination::Lease(lease, LeaseStep::Grant(ttl)) => {
             lease_call(lease, Action::GrantMs(millis(ttl)))
         }
+        Coordination::Increment { key, by, ttl } => {
+            Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms: ttl.map(millis) })
+        }
         _ => return None,
     }))
 }
@@ -67,28 +70,35 @@ pub(super) fn from_wire(coordinate: message::Coordinate) -> Result<Coordination>
         Step::Lease(message::LeaseCall { lease, action: Some(Action::GrantMs(ttl_ms)) }) => {
             Coordination::Lease(LeaseId(lease), LeaseStep::Grant(duration(ttl_ms)))
         }
+        Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms }) => {
+            Coordination::Increment { key: copy(&key), by, ttl: ttl_ms.map(duration) }
+        }
         _ => return Err(Error::new(Kind::InvalidArgument, "the step is not a command")),
     })
 }
 
 /// Expiries as they arrive.
-pub fn expiries(all: &[message::KeyExpiry]) -> Expiries {
+pub fn expiries(all: &[message::WriteExpiry]) -> Expiries {
     let expiries = all.iter().map(|expiry| match expiry.expiry {
         None => Expiry::Never,
-        Some(key_expiry::Expiry::TtlMs(ms)) => Expiry::After(Duration::from_millis(ms)),
-        Some(key_expiry::Expiry::Lease(lease)) => Expiry::Lease(LeaseId(lease)),
+        Some(write_expiry::Expiry::TtlMs(ms)) => Expiry::After(Duration::from_millis(ms)),
+        Some(write_expiry::Expiry::Lease(lease)) => Expiry::Lease(LeaseId(lease)),
+        Some(write_expiry::Expiry::KeepOrTtlMs(0)) => Expiry::Keep,
+        Some(write_expiry::Expiry::KeepOrTtlMs(ms)) => Expiry::KeepOr(Duration::from_millis(ms)),
     });
     expiries.collect()
 }
 
 /// Expiries as they are sent.
-pub fn expiries_to_wire(expiries: &Expiries) -> Vec<message::KeyExpiry> {
+pub fn expiries_to_wire(expiries: &Expiries) -> Vec<message::WriteExpiry> {
     let all = expiries.iter().map(|expiry| match expiry {
         Expiry::Never => None,
-        Expiry::After(ttl) => Some(key_expiry::Expiry::TtlMs(millis(ttl))),
-        Expiry::Lease(lease) => Some(key_expiry::Expiry::Lease(lease.0)),
+        Expiry::After(ttl) => Some(write_expiry::Expiry::TtlMs(millis(ttl))),
+        Expiry::Lease(lease) => Some(write_expiry::Expiry::Lease(lease.0)),
+        Expiry::Keep => Some(write_expiry::Expiry::KeepOrTtlMs(0)),
+        Expiry::KeepOr(ttl) => Some(write_expiry::Expiry::KeepOrTtlMs(millis(ttl))),
     });
-    all.map(|expiry| message::KeyExpiry { expiry }).collect()
+    all.map(|expiry| message::WriteExpiry { expiry }).collect()
 }
 
 impl From<Ttl> for message::KeyTtl {

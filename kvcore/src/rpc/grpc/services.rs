@@ -76,6 +76,8 @@ service! {
 service! {
     Coordination {
         write(WriteRequest) -> CommitResponse,
+        write_keeping_ttl(WriteRequest) -> CommitResponse,
+        increment_keeping_ttl(IncrementKeepingTtlRequest) -> IncrementResponse,
         get_ttl(GetTtlRequest) -> KeyTtl,
         set_ttl(SetTtlRequest) -> SetTtlResponse,
         grant_lease(GrantLeaseRequest) -> LeaseResponse,

@@ -14,8 +14,9 @@ use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::request::Body;
+use crate::rpc::message::write_expiry::Expiry::KeepOrTtlMs;
 use crate::rpc::message::{self, Execute, backup, lease_call, manage, restore};
-use crate::types::level::{ACCESS_CONTROL, COORDINATION, RESTORE, SCALING, TRANSACTIONS};
+use crate::types::level::{ACCESS_CONTROL, COORDINATION, KEEP_TTL, RESTORE, SCALING, TRANSACTIONS};
 use crate::types::{Consistency, limits};
 
 macro_rules! labels {
@@ -157,8 +158,10 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
             (counted(Label::Increment), ReadWrite(&it.key), level, Key(&it.key), Ambiguous)
         }
 
-        Operation::Commit(it) | Operation::CommitExpiring(it) => {
+        Operation::Commit(it) | Operation::CommitExpiring(it) | Operation::CommitKeeping(it) => {
+            let keeps = |write: &message::WriteExpiry| matches!(write.expiry, Some(KeepOrTtlMs(_)));
             let level = match it.expiries.iter().any(|write| write.expiry.is_some()) {
+                true if it.expiries.iter().any(keeps) => Feature(KEEP_TTL, "a write that keeps a ttl"),
                 true => Feature(COORDINATION, "a ttl or lease"),
                 false => Feature(TRANSACTIONS, "a transaction"),
             };
@@ -185,7 +188,7 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
 #[inline(always)]
 #[rustfmt::skip]
 fn describe_step(step: &Step) -> Description<'_> {
-    use Needs::{Lock, Node, Read, Watch, Write, WriteAll};
+    use Needs::{Lock, Node, Read, ReadWrite, Watch, Write, WriteAll};
     use lease_call::Action::{Attach, Describe, GrantMs, Release, Renew, Revoke};
     let coordination = |feature| Some(Feature(COORDINATION, feature));
     let (name, permission, level, priority, retry) = match step {
@@ -193,6 +196,10 @@ fn describe_step(step: &Step) -> Description<'_> {
             (counted(Label::Lock), Lock(&it.key), coordination("a lock or election"), Waiting, Ambiguous)
         }
         Step::SetTtl(it) => (counted(Label::SetTtl), Write(&it.key), coordination("a ttl"), Client, Ambiguous),
+        Step::Increment(it) => {
+            let level = Some(Feature(KEEP_TTL, "an increment with ttl or keep_ttl"));
+            (counted(Label::Increment), ReadWrite(&it.key), level, Client, Ambiguous)
+        }
         Step::ReadTtls(it) => {
             // A stale read must not wait for the metadata group.
             let level = coordination("a ttl").filter(|_| it.consistency != Consistency::Stale.number());
@@ -245,7 +252,11 @@ pub(crate) fn weight(execute: &Execute) -> usize {
             batch.keys.iter().chain(bounds).map(|key| 64 + key.len()).sum()
         }
         Some(Operation::Increment(increment)) => increment.key.len(),
-        Some(Operation::Commit(commit) | Operation::CommitExpiring(commit)) => of_commit(commit),
+        Some(
+            Operation::Commit(commit)
+            | Operation::CommitExpiring(commit)
+            | Operation::CommitKeeping(commit),
+        ) => of_commit(commit),
         Some(Operation::Reserve(reserve)) => reserve.commit.as_ref().map_or(0, of_commit),
         Some(Operation::Participate(step)) => step.mutation.len(),
         Some(Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),

@@ -28,7 +28,7 @@ fn operations() -> Vec<Execute> {
     let all = variants(&pool.get_message_by_name("distkv.v1.Execute").unwrap());
     let mut all: Vec<Execute> = all.iter().map(|it| it.transcode_to().unwrap()).collect();
     // The expiries decide the level, whichever variant carries them.
-    let ttl = message::KeyExpiry { expiry: Some(message::key_expiry::Expiry::TtlMs(1000)) };
+    let ttl = message::WriteExpiry { expiry: Some(message::write_expiry::Expiry::TtlMs(1000)) };
     let commit = message::Commit { expiries: vec![ttl], ..Default::default() };
     all.push(Execute { operation: Some(Operation::Commit(commit)), ..Default::default() });
     all

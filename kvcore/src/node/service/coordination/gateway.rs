@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use crate::client::{Watch, WatchQuery};
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::gateway::{Front, attempt, write_result};
-use crate::rpc::message::{self, watch_request};
+use crate::rpc::message::{self, key_expiry, watch_request};
 use crate::rpc::{Call, CoordinationFront, Monitored, Reply, convert};
-use crate::types::expiry::{ELECTIONS, Fence, LOCKS, LeaseId, lock_key};
+use crate::types::expiry::{ELECTIONS, Expiry, Fence, LOCKS, LeaseId, TtlOptions, lock_key};
 use crate::types::transaction::Part;
 use crate::types::watch::Filter;
 use crate::types::{Error, Freshness, Kind, Result, limits};
@@ -67,6 +67,42 @@ impl Streaming {
     }
 }
 
+impl Front {
+    /// Commits a request, with `default` for the puts that state no expiry.
+    fn commit_expiring(
+        &self,
+        request: message::WriteRequest,
+        default: Expiry,
+        call: Call,
+    ) -> Reply<message::CommitResponse> {
+        let client = self.writer(&call.origin);
+        async move {
+            let (writes, expiries): (_, Vec<_>) = (request.writes.into_iter())
+                .map(|message::ExpiringChange { key, value, expiry }| {
+                    let expiry = match expiry.and_then(|it| it.expiry) {
+                        Some(key_expiry::Expiry::TtlMs(ms)) => {
+                            Expiry::After(Duration::from_millis(ms))
+                        }
+                        Some(key_expiry::Expiry::Lease(lease)) => Expiry::Lease(LeaseId(lease)),
+                        None if value.is_some() => default,
+                        None => Expiry::Never,
+                    };
+                    (message::Change { key, value }.into(), expiry)
+                })
+                .unzip();
+            let part = Part::new(convert::checks(&request.checks)?, writes);
+            let part = Part { expiries: expiries.into_iter().collect(), ..part };
+            let fence = request.fence.map(|check| Fence { key: check.key, token: check.revision });
+            let outcomes = client
+                .commit_fenced(request.attempt.map(attempt), part, fence, call.left())
+                .await?;
+            let results = outcomes.into_iter().map(Ok).map(write_result).collect();
+            Ok(message::CommitResponse { results })
+        }
+        .boxed()
+    }
+}
+
 impl CoordinationFront for Front {
     fn watch(
         &self,
@@ -97,21 +133,30 @@ impl CoordinationFront for Front {
     }
 
     fn write(&self, request: message::WriteRequest, call: Call) -> Reply<message::CommitResponse> {
+        self.commit_expiring(request, Expiry::Never, call)
+    }
+
+    fn write_keeping_ttl(
+        &self,
+        request: message::WriteRequest,
+        call: Call,
+    ) -> Reply<message::CommitResponse> {
+        self.commit_expiring(request, Expiry::Keep, call)
+    }
+
+    fn increment_keeping_ttl(
+        &self,
+        request: message::IncrementKeepingTtlRequest,
+        call: Call,
+    ) -> Reply<message::IncrementResponse> {
         let client = self.writer(&call.origin);
         async move {
-            let (writes, expiries): (_, Vec<_>) = (request.writes.into_iter())
-                .map(|message::ExpiringChange { key, value, expiry }| {
-                    (message::Change { key, value }.into(), expiry.unwrap_or_default())
-                })
-                .unzip();
-            let part = Part::new(convert::checks(&request.checks)?, writes);
-            let part = Part { expiries: convert::expiries(&expiries), ..part };
-            let fence = request.fence.map(|check| Fence { key: check.key, token: check.revision });
-            let outcomes = client
-                .commit_fenced(request.attempt.map(attempt), part, fence, call.left())
-                .await?;
-            let results = outcomes.into_iter().map(Ok).map(write_result).collect();
-            Ok(message::CommitResponse { results })
+            let (numbered, by) = (request.attempt.map(attempt), request.by.unwrap_or(1));
+            let ttl =
+                request.ttl_ms.map(Duration::from_millis).map_or(TtlOptions::KEEP, TtlOptions::ttl);
+            let (value, revision) =
+                client.increment(numbered, request.key, by, ttl, call.left()).await?;
+            Ok(message::IncrementResponse { value, revision })
         }
         .boxed()
     }

@@ -136,7 +136,7 @@ pub(super) async fn serve(
         }
         Action::Release(_) => {
             service.disk.space.admit(true)?;
-            replica.release_lease(lease, &service.expiry).await?;
+            replica.release_lease(lease).await?;
         }
         Action::Revoke(_) => end(service, replica, lease, LeaseStep::Revoke).await?,
     }

@@ -46,9 +46,10 @@ pub(in crate::node::service) fn partition_of(
             limits.check_value(&acquire.value)?;
             of(&acquire.key)
         }
-        Step::SetTtl(set) => {
-            set.ttl_ms.map(Duration::from_millis).map_or(Ok(()), check_ttl)?;
-            of(&set.key)
+        Step::SetTtl(message::SetTtlRequest { key, ttl_ms, .. })
+        | Step::Increment(message::IncrementKeepingTtl { key, ttl_ms, .. }) => {
+            ttl_ms.map(Duration::from_millis).map_or(Ok(()), check_ttl)?;
+            of(key)
         }
         Step::ReadTtls(read) => {
             limits.check_keys(&read.keys)?;

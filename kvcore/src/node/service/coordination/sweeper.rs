@@ -52,6 +52,7 @@ pub(crate) async fn run(service: &KvService) {
         if service.cluster.state().level < level::COORDINATION {
             continue;
         }
+        service.host.expiry.suspend(service.disk.space.admit(true).is_err());
         let history = journal_bytes(&service.cluster, &service.options);
         for replica in service.host.replicas().iter() {
             let partition = replica.partition();
@@ -99,7 +100,7 @@ async fn work(
     let work = async {
         service.disk.space.admit(true)?;
         match job {
-            Job::Keys => replica.expire_keys(&service.expiry).await,
+            Job::Keys => replica.expire_keys().await,
             Job::Subscriptions => replica.end_unused_subscriptions().await,
             Job::History => {
                 replica.limit_history(journal_bytes(&service.cluster, &service.options)).await

@@ -1,0 +1,94 @@
+//! `increment` and `update`, and what they do with a key's expiry.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::client::operations::{Attempt, Client, revision, unexpected};
+use crate::client::retry;
+use crate::types::coordination::Coordination;
+use crate::types::expiry::{Expiry, TtlOptions};
+use crate::types::{Change, Freshness, Mutation, Outcome, Result, Revision};
+
+impl Client {
+    /// Adds to the integer that a key holds, and returns the sum and its revision. `attempt` numbers it in the caller's own
+    /// session.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the value is no decimal integer or the sum overflows; as [`put`](Client::put).
+    pub async fn increment(
+        self,
+        attempt: Option<Attempt>,
+        key: Bytes,
+        by: i64,
+        options: TtlOptions,
+        timeout: Duration,
+    ) -> Result<(i64, Revision)> {
+        self.limits.check_key(&key)?;
+        let (partition, client) = (self.layout.leaf_of(&key), self.reporting_expiry(options));
+        let increment = match options.for_increment()? {
+            Expiry::Never => Mutation::Increment { key, by },
+            _ => Mutation::Coordinate(Coordination::Increment { key, by, ttl: options.ttl }),
+        };
+        let outcome = match attempt {
+            Some(attempt) => client.run(attempt, increment, timeout).await?,
+            None => {
+                let _room = client.in_flight.take(increment.weight())?;
+                client.settle(partition, increment, timeout).await?
+            }
+        };
+        match outcome {
+            Outcome::Incremented { value, revision } => Ok((value, revision)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Reads a value, and writes what `change` makes of it if the key is unchanged; otherwise it starts again. Returns the
+    /// new revision, or `None` if `change` gives no value.
+    ///
+    /// # Errors
+    /// `Conflict` if every attempt conflicted; as [`put`](Client::put) and [`get`](Client::get); that of `change`.
+    pub async fn update<F: Future<Output = Result<Option<Bytes>>>>(
+        &self,
+        key: Bytes,
+        mut change: impl FnMut(Option<(Bytes, Revision)>) -> F,
+        options: TtlOptions,
+        timeout: Duration,
+    ) -> Result<Option<Revision>> {
+        let (expiry, writer) = (options.for_update()?, self.clone().reporting_expiry(options));
+        let mut pauses = retry::Pauses::new(timeout, self.seam.entropy.next_u64());
+        loop {
+            let found = self.get(key.clone(), Freshness::default(), pauses.left()).await?.value;
+            let read = Some(found.as_ref().map_or(0, |(_, revision)| *revision));
+            let Some(value) = change(found).await? else { return Ok(None) };
+            let (key, left) = (key.clone(), pauses.left());
+            let written = match expiry {
+                Expiry::Never => writer.put(key, value, read, left).await,
+                _ => {
+                    let put = (Change::Put { key, value }, expiry);
+                    writer.write(put, None, read, left).await.and_then(revision)
+                }
+            };
+            match written {
+                Ok(revision) => return Ok(Some(revision)),
+                Err(error) => pauses.after(error).await?,
+            }
+        }
+    }
+
+    /// Asks for the warning if the caller has not said what is to happen to the expiry.
+    fn reporting_expiry(self, options: TtlOptions) -> Client {
+        let warned = self.background.warned_of_expiry.load(Ordering::Relaxed);
+        Client { report_expiry: options == TtlOptions::default() && !warned, ..self }
+    }
+
+    pub(in crate::client) fn warn_of_removed_expiry(&self) {
+        if !self.background.warned_of_expiry.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                "an increment or update removed the ttl or lease of its key, which is now permanent; set keep_ttl \
+                 to true to keep it, or to false if this is intended"
+            );
+        }
+    }
+}

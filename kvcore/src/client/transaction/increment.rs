@@ -1,0 +1,36 @@
+//! An increment inside a transaction: a read and a buffered write.
+
+use bytes::Bytes;
+
+use super::Transaction;
+use crate::client::operations::unexpected;
+use crate::types::command::integer;
+use crate::types::expiry::{Expiry, TtlOptions};
+use crate::types::{Outcome, Result};
+
+impl Transaction {
+    /// Adds to the integer that a key holds, and returns the sum. By default the key keeps its expiry.
+    ///
+    /// # Errors
+    /// `InvalidArgument` as for [`Client::increment`](crate::client::Client::increment); as
+    /// [`get_many`](Transaction::get_many) and [`write`](Transaction::write). Each also fails the commit.
+    pub async fn increment(&self, key: Bytes, by: i64, options: TtlOptions) -> Result<i64> {
+        let sum = async {
+            let expiry = if options == TtlOptions::default() {
+                Expiry::Keep
+            } else {
+                options.for_increment()?
+            };
+            self.get_many(std::slice::from_ref(&key)).await?;
+            // In one step, because other increments of this attempt may run at the same time.
+            self.with(|buffer| {
+                let refused = |why: Outcome| why.into_result().err().unwrap_or_else(unexpected);
+                let current = buffer.lookup(&key).flatten().map_or(Some(0), |it| integer(&it));
+                let current = current.ok_or_else(|| refused(Outcome::NotAnInteger))?;
+                let sum = current.checked_add(by).ok_or_else(|| refused(Outcome::Overflow))?;
+                buffer.write(key, Some(sum.to_string().into()), expiry).map(|()| sum)
+            })
+        };
+        sum.await.inspect_err(|error| self.fail(error.again()))
+    }
+}

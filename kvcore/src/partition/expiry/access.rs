@@ -1,0 +1,215 @@
+//! Expiry on access: an operation has its overdue keys deleted through the log before it looks at them.
+//!
+//! Only hiding them would let a new leader, whose elapsed time is behind, bring them back. If the delete cannot be logged
+//! in time, the operation sees the key.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+
+use super::apply::{Expires, Record};
+use super::sweep::{KEY_BYTES, KEYS, MOST_KEYS};
+use crate::engine::{Family, Measure, View, keys};
+use crate::partition::elapsed::{LONGEST_TICK, micros};
+use crate::partition::records;
+use crate::partition::replica::Replica;
+use crate::partition::view::Span;
+use crate::types::transaction::Access;
+use crate::types::{Bug, Consistency, Mutation, Result, planted};
+
+/// The longest that expiry delays an operation, and the longest that it waits for a transaction's lock.
+const TIMEOUT: Duration = Duration::from_secs(1);
+const LOCK_WAIT: Duration = Duration::from_millis(250);
+/// Up to so many records are looked up in memory before another thread is asked.
+const INLINE_KEYS: usize = 16;
+
+fn is_due(record: &Record, now: u64) -> bool {
+    record.iter().any(|(_, expires)| matches!(expires, Expires::At(deadline) if *deadline <= now))
+}
+
+impl Replica {
+    /// The time up to which deadlines count as passed, unless no key has such a deadline or the read may be stale. Ask after
+    /// the read barrier and before reading a value: the sweep may delete the key in between.
+    pub(in crate::partition) fn due_until(&self, wanted: Consistency) -> Option<u64> {
+        let earliest = self.sweeper.earliest.deadline().filter(|_| wanted != Consistency::Stale)?;
+        // A follower's estimate can be behind by as long as the leader has not logged the time.
+        let margin = if self.group().leads() { 0 } else { 2 * micros(LONGEST_TICK) };
+        Some(self.elapsed_time().saturating_add(margin)).filter(|now| earliest <= *now)
+    }
+
+    /// Whether a key must be expired before it is read. Blocks.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub fn is_overdue(&self, key: &[u8], how: Consistency) -> Result<bool> {
+        let Some(now) = self.due_until(how) else { return Ok(false) };
+        let at = keys::expiry(self.group().tag().group, key);
+        let stored = self.group().look(|| self.engine.get(Family::Meta, &at));
+        Ok(is_due(&self.sound(stored.and_then(records::decode_or_default))?, now))
+    }
+
+    /// As [`is_overdue`](Replica::is_overdue) without blocking; `None` if the answer is not in memory.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub fn is_overdue_cached(&self, key: &[u8], how: Consistency) -> Result<Option<bool>> {
+        let Some(now) = self.due_until(how) else { return Ok(Some(false)) };
+        Ok(self.cached_record(key)?.map(|record| is_due(&record, now)))
+    }
+
+    /// Whether a key exists and has a TTL or a lease, as applied here.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn has_expiry(&self, key: &Bytes) -> Result<bool> {
+        if !self.sweeper.earliest.was_used() {
+            return Ok(false);
+        }
+        let record = self.records(std::slice::from_ref(key)).await?.concat();
+        if record.is_empty() || is_due(&record, self.elapsed_time()) {
+            return Ok(false);
+        }
+        let current = self.read(key, Consistency::Stale).await?.0.map(|(_, revision)| revision);
+        Ok(record.iter().any(|(of, _)| Some(*of) == current))
+    }
+
+    /// Deletes the overdue keys on which the outcome of a write depends.
+    pub(in crate::partition) async fn expire_before(&self, mutation: &Mutation) -> Result<()> {
+        if self.due_until(Consistency::Linearizable).is_none() {
+            return Ok(());
+        }
+        let (mut keys, mut spans) = (Vec::new(), Vec::new());
+        for access in mutation.observed() {
+            match access {
+                Access::Read(key) | Access::Write(key) => keys.push(Bytes::copy_from_slice(key)),
+                Access::Range(start, end) => spans.push((start, end)),
+            }
+        }
+        // A range check fails at the first key that the other checks do not name.
+        let spans = Vec::from_iter(spans.into_iter().map(|(start, end)| Span {
+            start: Bytes::copy_from_slice(start),
+            end: end.map(Bytes::copy_from_slice),
+            reverse: false,
+            largest: 0,
+            pairs: keys.len() + 1,
+            bytes: usize::MAX,
+        }));
+        self.expire_on_access(&keys, &spans).await
+    }
+
+    /// Deletes the overdue ones among the keys, and among those of the first page of each span.
+    ///
+    /// # Errors
+    /// `Unavailable` if there may be one and this replica does not lead; as [`read`](Replica::read).
+    pub(in crate::partition) fn expire_on_access<'a>(
+        &'a self,
+        keys: &'a [Bytes],
+        spans: &'a [Span],
+    ) -> BoxFuture<'a, Result<()>> {
+        async move {
+            let Some(now) = self.due_until(Consistency::Linearizable) else { return Ok(()) };
+            let deadline = Instant::now() + TIMEOUT;
+            let found = keys.iter().zip(self.records(keys).await?);
+            let due = found.filter(|(_, record)| is_due(record, now));
+            let due = due.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+            self.delete_due(due, deadline).await?;
+            for span in spans {
+                self.expire_span(span, now, deadline).await?;
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+
+    /// Reads the span's expiry records until those of live keys alone would fill its page.
+    async fn expire_span(&self, span: &Span, now: u64, deadline: Instant) -> Result<()> {
+        let prefix = keys::expiry(self.group().tag().group, &[]).len();
+        let (mut range, reverse) = (self.record_range(span), span.reverse);
+        let measure = Measure::of(span.pairs.saturating_add(KEYS).min(MOST_KEYS), KEY_BYTES);
+        let (mut live, mut live_bytes) = (0, 0);
+        while !range.is_empty() && live <= span.pairs && live_bytes <= span.bytes {
+            let (view, rest) = (self.group().look(|| self.engine.view())?, range.clone());
+            let read = self.readers.read(move || view.page(Family::Meta, rest, reverse, measure));
+            let (page, mut due) = (self.sound(read.await)?, Vec::new());
+            for item in &page.items {
+                let key = item.key.get(prefix..).unwrap_or_default();
+                match is_due(&self.sound(records::decode(&item.value))?, now) {
+                    true => due.push(Bytes::copy_from_slice(key)),
+                    false => (live, live_bytes) = (live + 1, live_bytes + key.len()),
+                }
+            }
+            let logged = self.delete_due(due, deadline).await?;
+            match page.items.last().filter(|_| logged && page.more) {
+                Some(last) if reverse => range.end = last.key.to_vec(),
+                Some(last) => range.start = [last.key.as_ref(), &[0]].concat(),
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    /// False only if no key of the span has an expiry. Does not block.
+    pub(in crate::partition) fn may_expire_in(&self, view: &dyn View, span: &Span) -> Result<bool> {
+        let range = self.record_range(span);
+        if range.is_empty() {
+            return Ok(false);
+        }
+        let first = self.sound(view.page_cached(Family::Meta, range, false, Measure::of(1, 0)))?;
+        Ok(first.is_none_or(|page| !page.items.is_empty()))
+    }
+
+    /// Logs the expiry of keys. False if that was not possible by the deadline.
+    async fn delete_due(&self, due: Vec<Bytes>, deadline: Instant) -> Result<bool> {
+        let Some(longest) = due.iter().map(Bytes::len).max() else { return Ok(true) };
+        self.term()?;
+        if self.sweeper.limit.is_suspended()
+            || Instant::now() >= deadline
+            || planted(Bug::UnloggedExpiry)
+        {
+            return Ok(false);
+        }
+        let logged = async {
+            let _permit = self.sweeper.on_access.acquire().await;
+            for keys in due.chunks((KEY_BYTES / longest.max(1)).clamp(1, MOST_KEYS)) {
+                // New transactions on these keys wait here too, so the locks drain.
+                let locked = || self.locks.blocks(keys.iter().map(|key| Access::Write(key)));
+                self.locks.wait(Instant::now() + LOCK_WAIT, || (!locked()).then_some(())).await;
+                self.expire(keys.to_vec(), 0, None).await.ok()?;
+            }
+            Some(())
+        };
+        let logged = tokio::time::timeout_at(deadline, logged).await.is_ok_and(|it| it.is_some());
+        self.term().map(|_| logged)
+    }
+
+    fn record_range(&self, Span { start, end, .. }: &Span) -> Range<Vec<u8>> {
+        let group = self.group().tag().group;
+        let end = end.as_ref().map(|end| keys::expiry(group, end));
+        keys::expiry(group, start)..end.unwrap_or_else(|| keys::expiry_range(group).end)
+    }
+
+    fn cached_record(&self, key: &[u8]) -> Result<Option<Record>> {
+        let at = keys::expiry(self.group().tag().group, key);
+        let cached = self.group().look(|| self.engine.get_cached(Family::Meta, &at));
+        self.sound(cached.and_then(|it| it.map(records::decode_or_default).transpose()))
+    }
+
+    async fn records(&self, of: &[Bytes]) -> Result<Vec<Record>> {
+        if of.len() <= INLINE_KEYS
+            && let Some(all) =
+                of.iter().map(|key| self.cached_record(key)).collect::<Result<_>>()?
+        {
+            return Ok(all);
+        }
+        let (group, engine, of) = (self.group().clone(), self.engine.clone(), of.to_vec());
+        let read = self.readers.read(move || {
+            let get = |key| engine.get(Family::Meta, &keys::expiry(group.tag().group, key));
+            of.iter().map(|key| records::decode_or_default(group.look(|| get(key))?)).collect()
+        });
+        self.sound(read.await)
+    }
+}
