@@ -307,7 +307,7 @@ impl Apply for Partition {
             // Not even the clocks advance: nodes copy the state at different times.
             return Ok(Reply::Outcomes(vec![Outcome::Sealed; entry.commands.len()]));
         }
-        self.sessions.level = entry.level;
+        (self.sessions.level, self.journal.level) = (entry.level, entry.level);
         transactions::apply::begin_entry(&self.locks, at.index);
         self.header.time_ms = self.header.time_ms.max(entry.time_ms);
         self.log_time.reached(self.header.time_ms);

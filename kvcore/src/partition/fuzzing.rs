@@ -6,7 +6,6 @@ use serde::de::DeserializeOwned;
 
 use super::entry::Entry;
 use super::{apply, elapsed, expiry, records, sessions, split, transactions, watch};
-use crate::types::watch::Filter;
 use crate::types::{Error, Kind, Result};
 
 /// Reads a record, and writes it anew.
@@ -23,7 +22,10 @@ pub const RECORDS: [Rewrite; 12] = [
     rewrite::<expiry::apply::Record>,
     rewrite_owned::<expiry::LeaseState>,
     rewrite::<watch::apply::Header>,
-    rewrite_owned::<(Filter, u64)>,
+    |bytes| {
+        let (filter, history, owner) = watch::history::decode(bytes)?;
+        Ok(watch::history::encode(&filter, history, owner)?.into())
+    },
     |bytes| {
         let changes = watch::apply::changes(bytes)?;
         Ok(changes.iter().map(records::encode).collect::<Result<Vec<_>>>()?.concat().into())

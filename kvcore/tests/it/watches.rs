@@ -230,3 +230,33 @@ fn revoking_a_permission_ends_only_the_watches_that_needed_it() {
     assert_eq!(revoked.recv_timeout(TIMEOUT).unwrap_err().kind(), Kind::PermissionDenied);
     assert_eq!(next(&kept).key, "a/public");
 }
+
+#[test]
+fn a_cursor_outlasts_the_history_of_other_keys_and_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || {
+        let mut config = NodeConfig { data_dir: Some(dir.path().into()), ..NodeConfig::default() };
+        // Each journal keeps 8 MiB.
+        config.founding.partitions = Some(32);
+        let node = Node::start(config).wait().unwrap();
+        (node.client().unwrap(), node)
+    };
+    let (client, node) = start();
+    let [quiet, busy] = ["config/", "jobs/"].map(WatchOptions::prefix);
+    let watch = open(&client, quiet.clone());
+    put(&client, "config/a", "1").unwrap();
+    next(&watch);
+    let (kept, lost) = (watch.cursor(), open(&client, busy.clone()).cursor());
+    drop(watch);
+    for _ in 0..10 {
+        client.put("jobs/state".into(), vec![0; 1 << 20].into(), long()).wait().unwrap();
+    }
+    node.close().unwrap();
+
+    let (client, node) = start();
+    put(&client, "config/a", "2").unwrap();
+    assert_eq!(next(&open(&client, resumed(quiet, kept))).value.unwrap(), "2");
+    let error = client.watch(resumed(busy, lost)).wait().err().unwrap();
+    assert_eq!(error.kind(), Kind::NotFound);
+    node.close().unwrap();
+}

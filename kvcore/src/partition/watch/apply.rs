@@ -9,9 +9,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::feed::Feed;
+use super::history::{self, History};
 use super::subscriptions::Subscriptions;
 use crate::engine::{Batch, Family, View, keys};
 use crate::partition::records;
+use crate::types::level::{self, FeatureLevel};
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{GroupId, Kind, Outcome, Owner, Result, Revision};
 
@@ -19,6 +21,8 @@ use crate::types::{GroupId, Kind, Outcome, Owner, Result, Revision};
 const CHUNK_BYTES: usize = 32 * 1024;
 /// What a chunk counts besides its bytes.
 pub(super) const CHUNK_OVERHEAD: u64 = 128;
+/// One change updates the records of at most so many subscriptions. The others are no longer tracked.
+const TRACKED: usize = 8;
 
 /// The journal's counters.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +66,9 @@ pub(in crate::partition) struct Journal {
     bytes: u64,
     /// The changes of the current command, which have no positions yet.
     command: Vec<Journaled>,
+    /// The feature level of the current entry, and the subscriptions whose records it must write.
+    pub(in crate::partition) level: FeatureLevel,
+    changed: BTreeSet<Filter>,
     /// The chunk that is being filled.
     open: Vec<u8>,
     /// The chunks in the batch under construction, with their positions.
@@ -79,6 +86,8 @@ impl Journal {
             chunks: VecDeque::new(),
             bytes: 0,
             command: Vec::new(),
+            level: 0,
+            changed: BTreeSet::new(),
             open: Vec::new(),
             unwritten: Vec::new(),
         }
@@ -91,8 +100,8 @@ impl Journal {
         self.stored = self.header;
         let mut subscriptions = Subscriptions::default();
         records::each(view, keys::subscription_range(group), usize::MAX, &mut |item| {
-            let ((filter, start), owner) = records::decode_owned::<(Filter, u64)>(&item.value)?;
-            subscriptions.insert(filter.borrowed(), start, owner);
+            let (filter, history, owner) = history::decode(&item.value)?;
+            subscriptions.insert(filter.borrowed(), history, owner);
             Ok(())
         })?;
         self.watched = subscriptions.len() > 0;
@@ -133,6 +142,7 @@ impl Journal {
         for mut change in changes.into_iter().rev() {
             self.header.position += 1;
             change.position = self.header.position;
+            self.track(&change.key);
             self.open.extend_from_slice(&records::encode(&change)?);
             if self.open.len() >= CHUNK_BYTES {
                 self.close_chunk(batch);
@@ -141,11 +151,35 @@ impl Journal {
         Ok(())
     }
 
+    /// Notes the change at the current position in the subscriptions that match it.
+    fn track(&mut self, key: &Bytes) {
+        let (Header { position, floor, .. }, mut matched) = (self.header, 0);
+        self.feed.lock().subscriptions.each_matching(key, |filter, subscription| {
+            let before = subscription.history;
+            matched += 1;
+            // A new leader may propose at a lower level than its predecessor did.
+            let allowed = before.is_tracked() || self.level >= level::KEEP_TTL;
+            subscription.history = match allowed && matched <= TRACKED {
+                true => before.changed(position, floor),
+                false => History::new(before.start, false),
+            };
+            if subscription.history != before {
+                self.changed.insert(Filter { exact: filter.exact, key: key.slice_ref(filter.key) });
+            }
+        });
+    }
+
     pub(in crate::partition) fn end_entry(&mut self, batch: &mut Batch) -> Result<()> {
         if self.header == self.stored {
             return Ok(());
         }
         self.close_chunk(batch);
+        for filter in std::mem::take(&mut self.changed) {
+            if let Some(it) = self.feed.lock().subscriptions.get_mut(filter.borrowed()) {
+                let stored_at = keys::subscription(self.group, filter.exact, &filter.key);
+                batch.put(Family::Meta, stored_at, history::encode(&filter, it.history, it.owner)?);
+            }
+        }
         while let Some(&(position, bytes)) = self.chunks.front()
             && (!self.watched || self.bytes - bytes >= self.header.budget)
         {
@@ -193,14 +227,9 @@ impl Journal {
             if self.feed.lock().subscriptions.exceeds_share(owner, filter.key) {
                 return Ok(Outcome::Refused { code: Kind::Overloaded.code(), revision: None });
             }
-            let start = self.skip_position(batch);
-            let record = records::encode_owned(&(filter.copied(), start), owner)?;
-            batch.put(
-                Family::Meta,
-                keys::subscription(self.group, filter.exact, filter.key),
-                record,
-            );
-            self.feed.lock().subscriptions.insert(*filter, start, owner);
+            let history = History::new(self.skip_position(batch), self.level >= level::KEEP_TTL);
+            self.feed.lock().subscriptions.insert(*filter, history, owner);
+            self.changed.insert(filter.copied());
             self.watched = true;
         }
         Ok(Outcome::Found(existed))

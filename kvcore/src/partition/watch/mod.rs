@@ -2,7 +2,7 @@
 //!
 //! - `apply` journals the changes that match a subscription, and trims the journal. It is deterministic.
 //! - `feed` is what apply shares with readers: the subscriptions, the end of the journal, and the polls that wait there.
-//! - `subscriptions`, `tail` and `filters` are its data structures.
+//! - `subscriptions`, `history`, `tail` and `filters` are its data structures.
 //! - `poll` serves subscriptions and polls at the leader, and ends unused subscriptions.
 //!
 //! The journal is replicated state, so a position means the same on every replica.
@@ -10,6 +10,7 @@
 pub(super) mod apply;
 mod feed;
 mod filters;
+pub(super) mod history;
 mod poll;
 mod subscriptions;
 mod tail;

@@ -55,7 +55,7 @@ impl Shared {
     fn incomplete(&mut self, filters: &Filters, after: u64, floor: u64) -> Vec<(u32, u64)> {
         let oldest = filters.all.iter().map(|filter| {
             let subscription = self.subscriptions.touch(filter.borrowed(), self.header.position);
-            subscription.map_or(u64::MAX, |it| it.start.max(floor))
+            subscription.map_or(u64::MAX, |it| it.history.oldest(floor))
         });
         (0..).zip(oldest).filter(|(_, oldest)| *oldest > after).collect()
     }
@@ -135,7 +135,7 @@ impl Replica {
         let Some(subscription) = shared.subscriptions.touch(filter.borrowed(), position) else {
             return Ok(None);
         };
-        let oldest = subscription.start.max(floor);
+        let oldest = subscription.history.oldest(floor);
         Ok((oldest <= position && !subscription.ending).then_some(Subscribed {
             position,
             revision,
@@ -182,7 +182,7 @@ impl Replica {
         }
     }
 
-    /// Ends the subscriptions whose last use has been trimmed from the journal, so that no cursor of theirs can resume.
+    /// Ends the subscriptions that have lost a change since their last use, so that no cursor of theirs can resume.
     ///
     /// # Errors
     /// As [`write`](Replica::write).
@@ -192,7 +192,7 @@ impl Replica {
                 let shared = &mut *self.feed.lock();
                 shared.tracked.iter_mut().for_each(|(_, at)| *at = Instant::now());
                 shared.subscriptions.touch_all(shared.header.position, true);
-                shared.subscriptions.select_unused(shared.header.floor)
+                shared.subscriptions.select_unused(Some(shared.header.floor))
             };
             if unused.is_empty() {
                 return Ok(());

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::history::History;
 use crate::types::watch::Filter;
 use crate::types::{Owner, Shares, limits};
 
@@ -67,11 +68,10 @@ impl PartialEq for Key {
 
 impl Eq for Key {}
 
-/// A subscription. Only `start` and `owner` are replicated.
+/// A subscription. Only `history` and `owner` are replicated.
 pub(super) struct Subscription {
-    /// Matching changes after this position are journaled.
-    pub(super) start: u64,
-    owner: Owner,
+    pub(super) history: History,
+    pub(super) owner: Owner,
     /// The journal's position at its last use on this replica, and the [second](Subscriptions::second); 0 before the first.
     used_position: u64,
     used_second: u32,
@@ -137,11 +137,11 @@ impl Subscriptions {
     pub(super) fn insert(
         &mut self,
         Filter { exact, key }: Filter<&[u8]>,
-        start: u64,
+        history: History,
         owner: Owner,
     ) {
         let subscription =
-            Subscription { start, owner, used_position: 0, used_second: 0, ending: false };
+            Subscription { history, owner, used_position: 0, used_second: 0, ending: false };
         self.map(exact).insert(Key::new(key), subscription);
         self.weight.add(owner, OVERHEAD + key.len());
         if !exact {
@@ -162,6 +162,22 @@ impl Subscriptions {
     pub(super) fn matches(&self, key: &[u8]) -> bool {
         let mut heads = self.lengths.keys().map_while(|length| key.get(..*length));
         self.keys.contains_key(key) || heads.any(|head| self.prefixes.contains_key(head))
+    }
+
+    /// Visits the subscriptions that match a key: that of the key, and then the prefixes from the shortest.
+    pub(super) fn each_matching<'a>(
+        &mut self,
+        key: &'a [u8],
+        mut visit: impl FnMut(Filter<&'a [u8]>, &mut Subscription),
+    ) {
+        if let Some(subscription) = self.keys.get_mut(key) {
+            visit(Filter { exact: true, key }, subscription);
+        }
+        for key in self.lengths.keys().map_while(|length| key.get(..*length)) {
+            if let Some(subscription) = self.prefixes.get_mut(key) {
+                visit(Filter { exact: false, key }, subscription);
+            }
+        }
     }
 
     /// Notes that a subscription is used at a position of the journal, and returns it.
@@ -189,24 +205,25 @@ impl Subscriptions {
         }
         // Their subscribers may not have been answered yet.
         self.touch_all(position, true);
-        let unused = self.select_unused(u64::MAX);
+        let unused = self.select_unused(None);
         if unused.is_empty() {
             self.all_used = self.second();
         }
         unused
     }
 
-    /// Selects the unused subscriptions that were last used before a position, least recently used first, and marks them
-    /// as ending.
-    pub(super) fn select_unused(&mut self, before: u64) -> Vec<Filter> {
+    /// Selects the unused subscriptions, least recently used first, and marks them as ending. Given the journal's floor,
+    /// it leaves those whose last cursor can still resume.
+    pub(super) fn select_unused(&mut self, floor: Option<u64>) -> Vec<Filter> {
         let recent = self.second().saturating_sub(UNUSED.as_secs() as u32);
         let keys = self.keys.iter_mut().map(|entry| (true, entry));
         let mut unused: Vec<_> = (keys.chain(self.prefixes.iter_mut().map(|entry| (false, entry))))
             .filter(|(_, (_, it))| {
-                it.used_second == 0 || it.used_second < recent && it.used_position < before
+                let lost = floor.is_none_or(|floor| it.used_position < it.history.oldest(floor));
+                it.used_second == 0 || it.used_second < recent && lost
             })
             .collect();
-        unused.sort_by_key(|(_, (_, it))| (it.used_second, it.start));
+        unused.sort_by_key(|(_, (_, it))| (it.used_second, it.history.start));
         let mut bytes = 0;
         let selected = unused.into_iter().map_while(|(exact, (key, subscription))| {
             bytes += OVERHEAD + key.bytes().len();
@@ -233,7 +250,7 @@ mod tests {
         let mut all = Vec::from(keys.map(|key| filter(false, key)));
         all.push(filter(true, "a"));
         let mut set = Subscriptions::default();
-        all.iter().for_each(|filter| set.insert(*filter, 1, Owner(1)));
+        all.iter().for_each(|filter| set.insert(*filter, History::new(1, true), Owner(1)));
         while !all.is_empty() {
             let removed = all.remove(0);
             assert_eq!([set.remove(removed), set.remove(removed)], [true, false]);
@@ -250,23 +267,24 @@ mod tests {
         let mut set = Subscriptions::default();
         let [oldest, old, resumable, polled] = [LONG, "b", "c", "d"].map(|key| filter(false, key));
         for (start, filter) in (1..).zip([polled, resumable, old, oldest]) {
-            set.insert(filter, start, Owner::NONE);
+            set.insert(filter, History::new(start, false), Owner::NONE);
         }
+        set.insert(filter(true, "unchanged"), History::new(5, true), Owner::NONE);
         set.touch_all(10, true);
         tokio::time::advance(Duration::from_secs(1)).await;
         set.touch(old, 10);
         set.touch(resumable, 20);
         tokio::time::advance(UNUSED - Duration::from_secs(1)).await;
-        assert_eq!(set.select_unused(20), []);
+        assert_eq!(set.select_unused(Some(20)), []);
 
         tokio::time::advance(Duration::from_secs(2)).await;
         set.touch(polled, 10);
         set.touch_all(30, true);
-        assert_eq!(set.select_unused(20), [oldest.copied(), old.copied()]);
+        assert_eq!(set.select_unused(Some(20)), [oldest.copied(), old.copied()]);
         let ending = [old, resumable, polled].map(|filter| set.get_mut(filter).unwrap().ending);
         assert_eq!(ending, [true, false, false]);
 
         set.touch_all(10, false);
-        assert_eq!(set.select_unused(20), []);
+        assert_eq!(set.select_unused(Some(20)), []);
     }
 }
