@@ -249,6 +249,7 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant IgnoredLock
 	$(SIM) --seeds 200 --plant DroppedEvent
 	$(SIM) --seeds 200 --plant EarlyExpiry
+	$(SIM) --seeds 200 --plant UnloggedExpiry
 	$(SIM) --seeds 200 --plant UncheckedFence
 	$(SIM) --seeds 200 --plant UnconfirmedCut
 	$(SIM) --seeds 200 --plant UnresolvedCut

@@ -26,6 +26,8 @@ const SAMPLE: Duration = Duration::from_millis(50);
 pub enum Action {
     Put,
     PutWithTtl(Duration),
+    /// Keeps the expiry of that put, or sets this TTL if it has expired.
+    PutKeeping(WriteId, Duration),
     PutWithLease(GrantId, LeaseId),
     Delete,
 }
@@ -142,6 +144,9 @@ impl<'a> Caller<'a> {
             Action::PutWithTtl(ttl) => {
                 let earliest = earliest_expiry(invoked, ttl);
                 (Effect::Put, Lifetime::Ttl { earliest, must_expire: true }, Expiry::After(ttl))
+            }
+            Action::PutKeeping(id, ttl) => {
+                (Effect::Put, self.shared.history().writes[id].lifetime, Expiry::KeepOr(ttl))
             }
             Action::PutWithLease(grant, id) => {
                 (Effect::Put, Lifetime::Lease(grant), Expiry::Lease(id))

@@ -46,7 +46,7 @@ pub struct Write {
     pub outcome: Outcome,
     /// If the call returned one.
     pub revision: Option<Revision>,
-    /// When `set_ttl` found the key absent.
+    /// When a later call first found the key absent.
     pub missed: Option<Duration>,
 }
 

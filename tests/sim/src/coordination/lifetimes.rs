@@ -1,4 +1,4 @@
-//! Checks that keys with a TTL or lease vanish, and not too early.
+//! Checks that keys with a TTL or lease vanish, not too early, and for good.
 
 use std::time::Duration;
 
@@ -27,6 +27,12 @@ pub fn check(history: &History) -> Result<(), String> {
     for write in &history.writes {
         if let Some(missed) = write.missed.filter(|missed| *missed < earliest_end(history, write)) {
             return Err(format!("vanished early, before {missed:?}: {write:?}"));
+        }
+    }
+    for read in &history.reads {
+        let missed = read.value.and_then(|id| history.writes[id].missed);
+        if let Some(missed) = missed.filter(|missed| *missed <= read.invoked) {
+            return Err(format!("an expired key returned after {missed:?}: {read:?}"));
         }
     }
     for grant in &history.grants {
@@ -135,6 +141,21 @@ mod tests {
         assert_rejected(check(&history), "refused while");
         history.writes[0].missed = Some(second(19));
         assert_rejected(check(&history), "vanished early");
+    }
+
+    #[test]
+    fn rejects_an_expired_key_that_returns() {
+        let mut history = put(TTL);
+        history.reads.push(Read {
+            key: "k".into(),
+            invoked: second(22),
+            value: Some(0),
+            revision: 1,
+        });
+        history.writes[0].missed = Some(second(23));
+        assert_eq!(check(&history), Ok(()));
+        history.writes[0].missed = Some(second(21));
+        assert_rejected(check(&history), "returned");
     }
 
     #[test]

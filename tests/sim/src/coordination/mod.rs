@@ -7,6 +7,7 @@
 //! Lease and lock holders mostly run in the process of a node, so that they are paused, cut off and killed with it.
 
 mod caller;
+mod deadlines;
 mod events;
 mod fencing;
 mod history;
@@ -62,10 +63,11 @@ impl Shared {
 type Workload = fn(&Arc<Shared>, SmallRng);
 
 /// One thread each.
-const WORKLOADS: [Workload; 6] = [
+const WORKLOADS: [Workload; 7] = [
     writers::changes,
     writers::changes,
     writers::ttls,
+    deadlines::run,
     holders::leases,
     holders::locks,
     holders::locks,
@@ -148,7 +150,7 @@ impl Coordination {
 }
 
 /// What every seed must do, so that no check passes on an empty history.
-fn successes(history: &History) -> [(&'static str, usize); 5] {
+fn successes(history: &History) -> [(&'static str, usize); 6] {
     let committed = || history.writes.iter().filter(|write| write.outcome == Outcome::Committed);
     [
         (
@@ -159,6 +161,7 @@ fn successes(history: &History) -> [(&'static str, usize); 5] {
             "leased puts",
             committed().filter(|one| matches!(one.lifetime, Lifetime::Lease(_))).count(),
         ),
+        ("keys found expired", committed().filter(|one| one.missed.is_some()).count()),
         ("fenced writes", committed().filter(|one| one.fence.is_some()).count()),
         ("listings", history.watches.iter().filter(|watch| watch.synced.is_some()).count()),
         ("resumed watches", history.resumes),
