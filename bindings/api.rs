@@ -18,7 +18,7 @@
 //! that starts with `>>>` is a Python doctest.
 
 // Raise it with the first addition to the C API after a release.
-#![c_api_version = "9"]
+#![c_api_version = "10"]
 
 // --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
 
@@ -64,14 +64,20 @@ struct BackupInfo;
 /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns the new
 /// value. An absent key counts as 0.
 ///
+/// The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is set only if the
+/// key has no expiry yet, so later increments do not extend it.
+///
 /// `Kind::InvalidArgument` if the value is not such an integer or the sum overflows; `Kind::Unsupported` below feature
 /// level 3.
 ///
 /// >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
 /// (1, -2, b'-2')
+/// >>> db.increment("requests", ttl=60), db.increment("requests", keep_ttl=True)
+/// (1, 2)
+#[core = "increment_with(key, by, ttl, options)"]
 #[since = "4"]
 #[discardable]
-fn increment(#[swift = "_"] key: Key, by: Step, options: WriteOptions) -> i64 {}
+fn increment(#[swift = "_"] key: Key, by: Step, ttl: TtlOptions, options: TtlWriteOptions) -> i64 {}
 
 /// Returns the number of keys with a prefix; with an empty one, of all keys. Like a scan, it does not read from a single
 /// point in time, and the timeout applies to each page.

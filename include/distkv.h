@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 9
+#define DISTKV_API_VERSION 10
 
 /**
  * No error.
@@ -1120,7 +1120,8 @@ void distkv_update_put(distkv_update *update,
  * @param key       1 byte to 16 KiB. Borrowed for the call.
  * @param change    The function. It is called on the calling thread, and may use the client itself.
  * @param user_data Passed to it. May be NULL.
- * @param options   Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param options   Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
+ *                  Read during the call only.
  * @param revision  Receives the revision of the new value; 0 if the function set none, and on failure. May be
  *                  NULL.
  * @return As distkv_client_put; DISTKV_CONFLICT after 1000 conflicts, or if conflicts last until the timeout.
@@ -1367,7 +1368,7 @@ distkv_future *distkv_client_get_many_async(const distkv_client *client,
 
 /**
  * Sets the values of many keys, and blocks until each write is committed by a quorum. Equivalent to
- * distkv_client_batch with only puts.
+ * distkv_client_batch with only puts. Since API version 10, a ttl, lease or keep_ttl in the options applies to every key.
  *
  * @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
  *                call. May be NULL if `count` is 0.
@@ -1701,7 +1702,8 @@ distkv_future *distkv_client_commit_async(const distkv_client *client,
 
 /**
  * Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put
- * validates it, and rejects it together with a lease. Other calls that write values return
+ * validates it, and rejects it together with a lease. So do distkv_client_put_many and distkv_client_update. An increment
+ * sets the TTL only if the key has no expiry. Other calls that write values return
  * DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
@@ -1730,6 +1732,60 @@ distkv_error *distkv_transaction_put_ttl(const distkv_transaction *transaction,
                                          distkv_slice key,
                                          distkv_slice value,
                                          uint64_t ttl_ms);
+
+/**
+ * Call: whether the key of a put, put_many, update or increment keeps its TTL or lease, or becomes permanent. Keeping
+ * needs feature level 8, and cannot be combined with a TTL or lease. Default: it becomes permanent, and the client
+ * logs a warning the first time that an update or increment removes an expiry. Since API version 10.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_keep_ttl(distkv_options *options,
+                                          bool keep_ttl);
+
+/**
+ * Like distkv_batch_put, for a key that keeps its TTL or lease. Only distkv_client_commit accepts such a batch. Since
+ * API version 10.
+ *
+ * @return As distkv_batch_put.
+ */
+distkv_error *distkv_batch_put_keep_ttl(distkv_batch *batch,
+                                        distkv_slice key,
+                                        distkv_slice value);
+
+/**
+ * Like distkv_transaction_put, for a key that keeps its TTL or lease. Since API version 10.
+ *
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_put_keep_ttl(const distkv_transaction *transaction,
+                                              distkv_slice key,
+                                              distkv_slice value);
+
+/**
+ * Reads an integer, and buffers its sum with `by`; see distkv_client_increment. The key keeps its TTL or lease unless
+ * keep_ttl is false. After a failure the commit fails too. Since API version 10.
+ *
+ * @param key     1 byte to 16 KiB. Borrowed for the call.
+ * @param options Call options (ttl or keep_ttl), or NULL. Read during the call only.
+ * @param value   Receives the sum, 0 on failure. May be NULL.
+ * @return As distkv_transaction_get and distkv_client_increment. Thread-safe.
+ */
+distkv_error *distkv_transaction_increment(const distkv_transaction *transaction,
+                                           distkv_slice key,
+                                           int64_t by,
+                                           const distkv_options *options,
+                                           int64_t *value);
+
+/**
+ * Asynchronous form of distkv_transaction_increment. It must complete before the commit. Since API version 10.
+ *
+ * @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
+ */
+distkv_future *distkv_transaction_increment_async(const distkv_transaction *transaction,
+                                                  distkv_slice key,
+                                                  int64_t by,
+                                                  const distkv_options *options);
 
 /**
  * Reads the time until a key expires. An absent key is not an error. Since API version 5.
@@ -1864,8 +1920,8 @@ uint64_t distkv_lease_ttl_ms(const distkv_lease *lease);
 
 /**
  * Call: distkv_client_put attaches the key to the lease with this id (distkv_lease_id), and returns
- * DISTKV_NOT_FOUND if that has ended. Cannot be combined with a TTL. Other calls that write values return
- * DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before. Since API version 5.
+ * DISTKV_NOT_FOUND if that has ended. Cannot be combined with a TTL. So does distkv_client_put_many; other calls that
+ * write values return DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before. Since API version 5.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2352,13 +2408,17 @@ distkv_future *distkv_client_observe_async(const distkv_client *client,
  * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
  * the new value. An absent key counts as 0.
  *
+ * The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is set
+ * only if the key has no expiry yet, so later increments do not extend it.
+ *
  * DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows; DISTKV_UNSUPPORTED below
  * feature level 3. Since API version 4.
  *
  * @param key 1 byte to 16 KiB. Borrowed for the call.
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param options Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
+ * Read during the call only.
  * @param value Receives the result, 0 on failure. May be NULL.
- * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_increment(const distkv_client *client,
                                       distkv_slice key,

@@ -39,6 +39,12 @@ public:
         return detail::outcome(distkv_batch_put_lease(handle(), key, value, static_cast<std::uint64_t>(id)));
     }
 
+    /// Adds a put of a key that keeps its TTL or lease. Such a batch must be committed too.
+    result<void> put_keep_ttl(slice key, slice value)
+    {
+        return detail::outcome(distkv_batch_put_keep_ttl(handle(), key, value));
+    }
+
     /// Adds that a key is to be removed.
     result<void> erase(slice key) { return detail::outcome(distkv_batch_delete(handle_.get(), key)); }
 

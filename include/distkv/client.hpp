@@ -155,9 +155,15 @@ public:
     template <class Change>
     result<std::uint64_t> update(slice key, Change change, time_limit timeout = {}) const
     {
+        return update_with<Change &>(key, change, {{}, {}, {}, timeout});
+    }
+    /// The same with `ttl`, which restarts, or `keep_ttl`.
+    template <class Change>
+    result<std::uint64_t> update_with(slice key, Change change, const put_options &options) const
+    {
         std::uint64_t revision = 0;
         updating<Change> state{change, nullptr};
-        distkv_error *failure = detail::settings(timeout).call([&](const distkv_options *settings) {
+        distkv_error *failure = detail::settings(options).call([&](const distkv_options *settings) {
             return distkv_client_update(handle(), key, updating<Change>::call, &state, settings, &revision);
         });
         auto updated = detail::outcome(failure, revision);
@@ -172,13 +178,34 @@ public:
     template <class Change>
     future<std::uint64_t> update_async(slice key, Change change, time_limit timeout = {}) const
     {
+        return update_with_async(key, std::move(change), {{}, {}, {}, timeout});
+    }
+    template <class Change>
+    future<std::uint64_t> update_with_async(slice key, Change change, const put_options &options) const
+    {
         auto call = [](distkv_update *update, bool found, distkv_slice old, void *data) noexcept {
             make(*static_cast<Change *>(data), update, found, old);
         };
         auto release = [](void *data) noexcept { delete static_cast<Change *>(data); };
-        return detail::begin(timeout, take_revision, [&](const distkv_options *settings) {
+        return detail::begin(options, take_revision, [&](const distkv_options *settings) {
             auto *data = new Change(std::move(change));
             return distkv_client_update_async(handle(), key, call, release, data, settings);
+        });
+    }
+
+    /// Like `increment`, with `keep_ttl`, or with a `ttl` that is set only if the key has no expiry yet.
+    result<std::int64_t> increment_with(slice key, std::int64_t by, const put_options &options) const
+    {
+        std::int64_t sum = 0;
+        distkv_error *failure = detail::settings(options).call(
+            [&](const distkv_options *given) { return distkv_client_increment(handle(), key, by, given, &sum); });
+        return detail::outcome(failure, sum);
+    }
+    future<std::int64_t> increment_with_async(slice key, std::int64_t by, const put_options &options) const
+    {
+        const auto take = detail::take_number<std::int64_t, distkv_future_get_integer>;
+        return detail::begin(options, take, [&](const distkv_options *given) {
+            return distkv_client_increment_async(handle(), key, by, given);
         });
     }
 
@@ -210,10 +237,16 @@ public:
     template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
     result<answers<std::uint64_t>> put_many(const Pairs &pairs, time_limit timeout = {}) const
     {
+        return put_many_with(pairs, {{}, {}, {}, timeout});
+    }
+    /// The same with `ttl`, `lease` or `keep_ttl` for every key.
+    template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
+    result<answers<std::uint64_t>> put_many_with(const Pairs &pairs, const put_options &options) const
+    {
         const auto &all = detail::kept(pairs);
         auto [keys, values] = detail::to_columns(all);
         distkv_answers *put = nullptr;
-        distkv_error *failure = detail::settings(timeout).call([&, &keys = keys, &values = values](auto *settings) {
+        distkv_error *failure = detail::settings(options).call([&, &keys = keys, &values = values](auto *settings) {
             return distkv_client_put_many(handle(), keys.data(), values.data(), keys.size(), settings, &put);
         });
         return detail::to_answers<std::uint64_t>(failure, put);
@@ -221,10 +254,15 @@ public:
     template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
     future<answers<std::uint64_t>> put_many_async(const Pairs &pairs, time_limit timeout = {}) const
     {
+        return put_many_with_async(pairs, {{}, {}, {}, timeout});
+    }
+    template <class Pairs = std::initializer_list<std::pair<slice, slice>>>
+    future<answers<std::uint64_t>> put_many_with_async(const Pairs &pairs, const put_options &options) const
+    {
         const auto &all = detail::kept(pairs);
         auto [keys, values] = detail::to_columns(all);
         return detail::begin(
-            timeout, detail::take_answers<std::uint64_t>, [&, &keys = keys, &values = values](auto *settings) {
+            options, detail::take_answers<std::uint64_t>, [&, &keys = keys, &values = values](auto *settings) {
                 return distkv_client_put_many_async(handle(), keys.data(), values.data(), keys.size(), settings);
             });
     }

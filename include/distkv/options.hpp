@@ -69,7 +69,8 @@ struct fence {
     std::uint64_t token = 0;
 };
 
-/// Of client::put_with. Without a TTL or a lease the key does not expire, even if it had one before.
+/// Of client::put_with, put_many_with, update_with and increment_with, which reject the options that they cannot apply.
+/// Without `ttl`, `lease` or `keep_ttl` the key does not expire, even if it did before.
 struct put_options {
     /// The key is deleted after this time. Cannot be combined with a lease.
     std::optional<std::chrono::milliseconds> ttl = {};
@@ -81,6 +82,8 @@ struct put_options {
     time_limit timeout = {};
     std::optional<std::uint64_t> if_revision = {};
     bool if_absent = false;
+    /// Whether the key keeps its TTL or lease. Cannot be combined with a new one.
+    std::optional<bool> keep_ttl = {};
 };
 
 /// Of a watch. Set exactly one of `key` and `prefix`.

@@ -78,6 +78,7 @@ public:
         if (options.ttl) {
             tell(distkv_options_set_ttl_ms, to_ttl(*options.ttl));
         }
+        set(distkv_options_set_keep_ttl, options.keep_ttl);
         if (options.lease) {
             tell(distkv_options_set_lease, static_cast<std::uint64_t>(*options.lease));
         }

@@ -135,6 +135,29 @@ public:
         return detail::outcome(distkv_transaction_put_lease(handle_, key, value, static_cast<std::uint64_t>(id)));
     }
 
+    /// Buffers a put of a key that keeps its TTL or lease.
+    result<void> put_keep_ttl(slice key, slice value) const
+    {
+        return detail::outcome(distkv_transaction_put_keep_ttl(handle_, key, value));
+    }
+
+    /// Reads an integer, buffers its sum with `by` and returns that; see client::increment_with. The key keeps its TTL or
+    /// lease unless `keep_ttl` is false.
+    result<std::int64_t> increment(slice key, std::int64_t by = 1, const put_options &options = {}) const
+    {
+        std::int64_t sum = 0;
+        distkv_error *failure = detail::settings(options).call(
+            [&](const distkv_options *given) { return distkv_transaction_increment(handle_, key, by, given, &sum); });
+        return detail::outcome(failure, sum);
+    }
+    future<std::int64_t> increment_async(slice key, std::int64_t by = 1, const put_options &options = {}) const
+    {
+        const auto take = detail::take_number<std::int64_t, distkv_future_get_integer>;
+        return detail::begin(options, take, [&](const distkv_options *given) {
+            return distkv_transaction_increment_async(handle_, key, by, given);
+        });
+    }
+
     /// Makes the commit depend on a lock. If that is lost, the transaction fails with errc::conflict and is not retried.
     result<void> fence(const distkv::fence &held) const
     {

@@ -31,13 +31,24 @@ class ForwardedMethods:
 
     _client: Any
 
-    async def increment(self, key: _Bytes, by: int = 1, *, timeout: Duration | None = None) -> int:
+    async def increment(
+        self,
+        key: _Bytes,
+        by: int = 1,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
         """Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
         returns the new value. An absent key counts as 0.
 
+        The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+        set only if the key has no expiry yet, so later increments do not extend it.
+
         InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
         feature level 3."""
-        result: int = await self._client.increment(key, by, timeout=timeout)
+        result: int = await self._client.increment(key, by, ttl=ttl, keep_ttl=keep_ttl, timeout=timeout)
         return result
 
     async def count(

@@ -72,9 +72,23 @@ class Transaction:
         )
         return cast(list[Any], await scan)
 
-    def put(self, key: _Bytes, value: _Bytes, *, ttl: Duration | None = None, lease: _Lease | None = None) -> None:
+    def put(
+        self,
+        key: _Bytes,
+        value: _Bytes,
+        *,
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool | None = None,
+    ) -> None:
         """Sets the value of a key when the transaction commits."""
-        self._attempt.put(key, value, ttl=ttl, lease=lease)
+        self._attempt.put(key, value, ttl=ttl, lease=lease, keep_ttl=keep_ttl)
+
+    async def increment(
+        self, key: _Bytes, by: int = 1, *, ttl: Duration | None = None, keep_ttl: bool | None = None
+    ) -> int:
+        """Adds to an integer when the transaction commits, and returns the sum. It reads, so it must be awaited."""
+        return cast(int, await self._attempt.increment(key, by, ttl=ttl, keep_ttl=keep_ttl))
 
     def delete(self, key: _Bytes) -> None:
         """Deletes a key when the transaction commits."""

@@ -75,6 +75,9 @@ class _Methods:
 
         change: called on the calling thread with the value, or None if the key is absent, and again after each
             conflict. It may use the store. If it raises, nothing is written and the exception propagates.
+        ttl: restarts the key's TTL, as `put` does.
+        keep_ttl: whether the key keeps its TTL or lease. With neither argument it becomes permanent, and the client
+            warns the first time that this removes an expiry.
         timeout: for all attempts together. ConflictError if conflicts last that long, or after 1000 of them.
 
             >>> for _ in range(3):
@@ -92,7 +95,7 @@ class _Methods:
             (b'1', b'2')
         """
         if _update.is_read_modify_write(key, change, keywords):
-            return self._update_key(key, change, timeout=timeout)
+            return self._update_key(key, change, timeout=timeout, **keywords)
         for batch in _update.batches(key, keywords, timeout):
             self.put_many(batch, timeout=timeout)
         return None

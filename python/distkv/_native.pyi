@@ -69,6 +69,7 @@ _Fence: TypeAlias = Lock | _AsyncLock | Fence
 class _Expiry(TypedDict, total=False):
     ttl: Duration | None
     lease: _Lease | None
+    keep_ttl: bool
 
 _Write: TypeAlias = _Change | tuple[Literal["put"], _Bytes, _Bytes, _Expiry]
 _T = TypeVar("_T")
@@ -281,6 +282,7 @@ class Client(MutableMapping[bytes, bytes]):
         if_absent: bool = False,
         ttl: Duration | None = None,
         lease: _Lease | None = None,
+        keep_ttl: bool = False,
         fence: _Fence | None = None,
         timeout: Duration | None = None,
     ) -> int:
@@ -289,8 +291,8 @@ class Client(MutableMapping[bytes, bytes]):
         it has.
 
         ttl: seconds, a timedelta or text such as "5m", after which the key is deleted.
-        lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended. A put with
-            neither `ttl` nor `lease` makes the key permanent.
+        lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended.
+        keep_ttl: the key keeps the TTL or lease that it has. A put with none of these three makes the key permanent.
         fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held.
 
             >>> first = db.put("greeting", "hello")
@@ -456,11 +458,15 @@ class Client(MutableMapping[bytes, bytes]):
         self,
         mapping_or_pairs: Mapping[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]],
         *,
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool = False,
         by_partition: bool = False,
         timeout: Duration | None = None,
     ) -> dict[bytes, int]:
         """Sets the values of many keys, of a mapping or an iterable of pairs, in one call: a dict from each key,
-        as bytes, to its new revision. Atomicity, `by_partition` and the limits are as for `batch`.
+        as bytes, to its new revision. Atomicity, `by_partition` and the limits are as for `batch`. `ttl`, `lease`
+        and `keep_ttl` are as for `put`, and apply to every key.
 
             >>> list(db.put_many({"a": "1", "b": "2"}))
             [b'a', b'b']
@@ -557,13 +563,23 @@ class Client(MutableMapping[bytes, bytes]):
         """
     @overload  # type: ignore[override]  # the keyword `timeout` is not a key
     def update(
-        self, /, key: _Bytes, change: Callable[[bytes | None], _Bytes | None], *, timeout: Duration | None = None
+        self,
+        /,
+        key: _Bytes,
+        change: Callable[[bytes | None], _Bytes | None],
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool | None = None,
+        timeout: Duration | None = None,
     ) -> int | None:
         """`update(key, change)` is an atomic read-modify-write that retries on conflict. It returns the new
         revision, or None if `change` returned None to leave the key as it is.
 
         change: called on the calling thread with the value, or None if the key is absent, and again after each
             conflict. It may use the store. If it raises, nothing is written and the exception propagates.
+        ttl: restarts the key's TTL, as `put` does.
+        keep_ttl: whether the key keeps its TTL or lease. With neither argument it becomes permanent, and the client
+            warns the first time that this removes an expiry.
         timeout: for all attempts together. ConflictError if conflicts last that long, or after 1000 of them.
 
             >>> for _ in range(3):
@@ -594,6 +610,9 @@ class Client(MutableMapping[bytes, bytes]):
 
         change: called on the calling thread with the value, or None if the key is absent, and again after each
             conflict. It may use the store. If it raises, nothing is written and the exception propagates.
+        ttl: restarts the key's TTL, as `put` does.
+        keep_ttl: whether the key keeps its TTL or lease. With neither argument it becomes permanent, and the client
+            warns the first time that this removes an expiry.
         timeout: for all attempts together. ConflictError if conflicts last that long, or after 1000 of them.
 
             >>> for _ in range(3):
@@ -653,7 +672,8 @@ class Client(MutableMapping[bytes, bytes]):
 
         checks: `Check` objects. If one fails, nothing is written, and ConflictError has its index as `check`.
         writes: `("put", key, value)` and `("delete", key)`, applied in order. A key expires with
-            `("put", key, value, {"ttl": 30})` or `("put", key, value, {"lease": lease})`.
+            `("put", key, value, {"ttl": 30})` or `("put", key, value, {"lease": lease})`, and keeps its expiry
+            with `{"keep_ttl": True}`.
         fence: as for `put`.
 
             >>> checks = [distkv.Check.absent("user/1"), distkv.Check.absent("name/Ada")]
@@ -799,15 +819,28 @@ class Client(MutableMapping[bytes, bytes]):
         revision_floor: new revisions and fencing tokens are higher than this, and always higher than the backup's.
         timeout: seconds for each request, not for the whole restore.
         """
-    def increment(self, key: _Bytes, by: int = 1, *, timeout: Duration | None = None) -> int:
+    def increment(
+        self,
+        key: _Bytes,
+        by: int = 1,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool | None = None,
+        timeout: Duration | None = None,
+    ) -> int:
         """Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
         returns the new value. An absent key counts as 0.
+
+        The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+        set only if the key has no expiry yet, so later increments do not extend it.
 
         InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
         feature level 3.
 
             >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
             (1, -2, b'-2')
+            >>> db.increment("requests", ttl=60), db.increment("requests", keep_ttl=True)
+            (1, 2)
         """
     def count(
         self,
@@ -1102,9 +1135,21 @@ class Transaction:
         """Returns a list of the `(key, value)` pairs in a range, or with `keys_only` of its keys. The arguments
         are those of `Client.scan`. A concurrent insert into the range is a conflict.
         """
-    def put(self, key: _Bytes, value: _Bytes, *, ttl: Duration | None = None, lease: _Lease | None = None) -> None:
-        """Sets the value of a key when the transaction commits. Does not block. `ttl` and `lease` are as for
-        `Client.put`.
+    def increment(self, key: _Bytes, by: int = 1, *, ttl: Duration | None = None, keep_ttl: bool | None = None) -> int:
+        """Reads an integer, writes its sum with `by` when the transaction commits, and returns that sum. The key keeps
+        its TTL or lease unless `keep_ttl` is False. `ttl` is as for `Client.increment`.
+        """
+    def put(
+        self,
+        key: _Bytes,
+        value: _Bytes,
+        *,
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool | None = None,
+    ) -> None:
+        """Sets the value of a key when the transaction commits. Does not block. `ttl`, `lease` and `keep_ttl` are
+        as for `Client.put`.
         """
     def delete(self, key: _Bytes) -> None:
         """Deletes a key when the transaction commits. Does not block."""

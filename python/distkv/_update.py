@@ -25,8 +25,9 @@ def is_read_modify_write(key: object, change: object, keywords: Mapping[str, obj
         return False
     if key is MISSING:
         raise TypeError("update() with 'change' is missing the argument 'key'")
-    if keywords:
-        raise TypeError(f"update() got an unexpected keyword argument {next(iter(keywords))!r}")
+    for name in keywords:
+        if name not in ("ttl", "keep_ttl"):
+            raise TypeError(f"update() got an unexpected keyword argument {name!r}")
     return True
 
 
@@ -52,7 +53,7 @@ def batches(
 
 
 def _keyword_pair(name: str, value: object) -> tuple[str, bytes]:
-    if name in _PUT_OPTIONS:
+    if name in _PUT_OPTIONS or (name == "keep_ttl" and isinstance(value, bool)):
         raise TypeError(f"update() does not take {name!r}, which is an option of put(); {_as_key(name)}")
     return name, to_bytes(f"keyword {name!r}: value", value)
 

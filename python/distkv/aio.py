@@ -85,16 +85,16 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         if_absent: bool = False,
         ttl: Duration | None = None,
         lease: _Lease | None = None,
+        keep_ttl: bool = False,
         fence: _Fence | None = None,
         timeout: Duration | None = None,
     ) -> int:
         """Sets the value of a key; its new revision."""
-        if ttl is None and lease is None and fence is None:  # each keyword costs time to parse
+        if ttl is None and lease is None and keep_ttl is False and fence is None:  # each keyword costs time to parse
             put = self._client.put(key, value, if_revision=if_revision, if_absent=if_absent, timeout=timeout)
         else:
-            put = self._client.put(
-                key, value, if_revision=if_revision, if_absent=if_absent, ttl=ttl, lease=lease, fence=fence, timeout=timeout
-            )
+            more = {"ttl": ttl, "lease": lease, "keep_ttl": keep_ttl, "fence": fence}
+            put = self._client.put(key, value, if_revision=if_revision, if_absent=if_absent, timeout=timeout, **more)
         return cast(int, await put)
 
     @overload
@@ -185,11 +185,16 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         self,
         mapping_or_pairs: Mapping[Any, _Bytes] | Iterable[tuple[_Bytes, _Bytes]],
         *,
+        ttl: Duration | None = None,
+        lease: _Lease | None = None,
+        keep_ttl: bool = False,
         by_partition: bool = False,
         timeout: Duration | None = None,
     ) -> dict[bytes, int]:
         """Sets the values of many keys in one call; their new revisions, by key."""
-        put = self._client.put_many(mapping_or_pairs, by_partition=by_partition, timeout=timeout)
+        put = self._client.put_many(
+            mapping_or_pairs, ttl=ttl, lease=lease, keep_ttl=keep_ttl, by_partition=by_partition, timeout=timeout
+        )
         return cast(dict[bytes, int], await put)
 
     async def batch(
@@ -216,6 +221,8 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         key: _Bytes,
         change: Callable[[bytes | None], _Bytes | None | Awaitable[_Bytes | None]],
         *,
+        ttl: Duration | None = None,
+        keep_ttl: bool | None = None,
         timeout: Duration | None = None,
     ) -> int | None: ...
     @overload
@@ -234,7 +241,7 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         change: Any = _update.MISSING,
         *,
         timeout: Duration | None = None,
-        **keywords: _Bytes,
+        **keywords: Any,
     ) -> int | None:
         """`update(key, change)` is an atomic read-modify-write, and `update(other)` writes a mapping or pairs; see
         `distkv.Client.update`. `change` may be a coroutine function."""
@@ -244,7 +251,7 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
             return None
         if not callable(change):
             raise TypeError(f"change must be callable, not `{type(change).__name__}`")
-        update = self._client._update(key, timeout)
+        update = self._client._update(key, timeout=timeout, **keywords)
         changed: Any = None
         while True:
             over, found = await self._client._next(update, changed)

@@ -46,8 +46,8 @@ macro_rules! by_type {
 pub(crate) use by_type;
 
 by_type! {
-    by_partition consistency copy data_dir if_absent if_revision initial keys_only limit mark_synced partitions path
-    prefer replication_factor reverse revision revision_floor shared
+    by by_partition consistency copy data_dir if_absent if_revision initial keep_ttl keys_only limit mark_synced
+    partitions path prefer replication_factor reverse revision revision_floor shared
 }
 
 fn optional<T>(

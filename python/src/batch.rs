@@ -1,12 +1,12 @@
 //! The methods of `distkv.Client` that read or write many keys in one call.
 
-use kvcore::api::{self, CallOptions, Change, Changed, Op, Result};
+use kvcore::api::{Change, Expiry};
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 
 use crate::client::{Client, object};
 use crate::errors::guard;
-use crate::{argument, convert, many};
+use crate::{argument, convert, expiry, many};
 
 #[pymethods]
 impl Client {
@@ -53,7 +53,8 @@ impl Client {
     }
 
     /// Sets the values of many keys, of a mapping or an iterable of pairs, in one call: a dict from each key,
-    /// as bytes, to its new revision. Atomicity, `by_partition` and the limits are as for `batch`.
+    /// as bytes, to its new revision. Atomicity, `by_partition` and the limits are as for `batch`. `ttl`, `lease`
+    /// and `keep_ttl` are as for `put`, and apply to every key.
     ///
     ///     >>> list(db.put_many({"a": "1", "b": "2"}))
     ///     [b'a', b'b']
@@ -62,22 +63,29 @@ impl Client {
     ///
     /// If some keys fail, the first failure in their order is raised. Its `answers` is that dict, with an
     /// exception in place of each revision that there is none of.
-    #[pyo3(signature = (mapping_or_pairs, *, by_partition=false, timeout=None))]
+    #[pyo3(signature = (
+        mapping_or_pairs, *, ttl=None, lease=None, keep_ttl=false, by_partition=false, timeout=None
+    ))]
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     fn put_many<'py>(
         &self,
         py: Python<'py>,
         mapping_or_pairs: &Bound<'py, PyAny>,
+        ttl: Option<&Bound<'py, PyAny>>,
+        lease: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = argument::keep_ttl)] keep_ttl: bool,
         #[pyo3(from_py_with = argument::by_partition)] by_partition: bool,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
+            let expiry = expiry::expiry(py, ttl, lease, keep_ttl)?;
             let pairs = many::pairs(mapping_or_pairs)?;
             let options = convert::options(py, timeout)?;
             let keys: Vec<_> = pairs.iter().map(|(key, _)| key.clone()).collect();
             let puts = pairs.into_iter().map(|(key, value)| Change::Put { key, value }).collect();
             self.call(
                 py,
-                move |client| apply(client, puts, by_partition, options),
+                move |client| client.batch_with(puts, expiry, by_partition, options),
                 move |py, answers| {
                     let show = |changed| many::changed(py, changed);
                     object(py, many::by_key(py, &keys, answers, show)?)
@@ -116,24 +124,12 @@ impl Client {
             let options = convert::options(py, timeout)?;
             self.call(
                 py,
-                move |client| apply(client, changes, by_partition, options),
+                move |client| client.batch_with(changes, Expiry::Never, by_partition, options),
                 |py, answers| {
                     let answers = many::in_order(py, answers, |changed| many::changed(py, changed));
                     object(py, answers?)
                 },
             )
         })
-    }
-}
-
-fn apply(
-    client: &api::Client,
-    changes: Vec<Change>,
-    by_partition: bool,
-    options: CallOptions,
-) -> Op<Vec<Result<Changed>>> {
-    match by_partition {
-        true => client.batch_by_partition(changes, options),
-        false => client.batch(changes, options),
     }
 }

@@ -13,23 +13,31 @@ impl Client {
     /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
     /// returns the new value. An absent key counts as 0.
     ///
+    /// The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+    /// set only if the key has no expiry yet, so later increments do not extend it.
+    ///
     /// InvalidArgumentError if the value is not such an integer or the sum overflows; UnsupportedError below
     /// feature level 3.
     ///
     ///     >>> db.increment("visits"), db.increment("visits", -3), db.get("visits")
     ///     (1, -2, b'-2')
-    #[pyo3(signature = (key, by=1, *, timeout=None))]
+    ///     >>> db.increment("requests", ttl=60), db.increment("requests", keep_ttl=True)
+    ///     (1, 2)
+    #[pyo3(signature = (key, by=1, *, ttl=None, keep_ttl=None, timeout=None))]
     fn increment<'py>(
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = named::by)] by: i64,
+        ttl: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = named::keep_ttl)] keep_ttl: Option<bool>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
+            let ttl = crate::expiry::ttl_options(ttl, keep_ttl)?;
             let options = convert::options(py, timeout)?;
-            let start = move |client: &api::Client| client.increment(key, by, options);
+            let start = move |client: &api::Client| client.increment_with(key, by, ttl, options);
             self.call(py, start, number)
         })
     }
@@ -642,7 +650,7 @@ mod named {
     use pyo3::prelude::*;
 
     crate::argument::by_type! {
-        allow_all auto_split by consistency force id max_dead_fraction moves_per_node node partition paused
-        permission prefer replication_factor role user with_nodes without_nodes
+        allow_all auto_split by consistency force id keep_ttl max_dead_fraction moves_per_node node partition
+        paused permission prefer replication_factor role user with_nodes without_nodes
     }
 }

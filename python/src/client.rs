@@ -107,16 +107,16 @@ impl Client {
     /// it has.
     ///
     /// ttl: seconds, a timedelta or text such as "5m", after which the key is deleted.
-    /// lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended. A put with
-    ///     neither `ttl` nor `lease` makes the key permanent.
+    /// lease: a `Lease` or its id; the key is deleted when it ends. NotFoundError if it has ended.
+    /// keep_ttl: the key keeps the TTL or lease that it has. A put with none of these three makes the key permanent.
     /// fence: a `Lock` or `Fence`. ConflictError, and no write, if that lock is no longer held.
     ///
     ///     >>> first = db.put("greeting", "hello")
     ///     >>> db.put("greeting", "good morning", if_revision=first) > first
     ///     True
     #[pyo3(signature = (
-        key, value, *, if_revision=None, if_absent=false, ttl=None, lease=None, fence=None,
-        timeout=None
+        key, value, *, if_revision=None, if_absent=false, ttl=None, lease=None, keep_ttl=false,
+        fence=None, timeout=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     pub fn put<'py>(
@@ -128,16 +128,17 @@ impl Client {
         #[pyo3(from_py_with = argument::if_absent)] if_absent: bool,
         ttl: Option<&Bound<'py, PyAny>>,
         lease: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = argument::keep_ttl)] keep_ttl: bool,
         fence: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (key, value) = (convert::bytes("key", key)?, convert::bytes("value", value)?);
             let options = convert::condition(py, timeout, if_revision, if_absent)?;
-            if ttl.is_none() && lease.is_none() && fence.is_none() {
+            if ttl.is_none() && lease.is_none() && !keep_ttl && fence.is_none() {
                 return self.call(py, move |client| client.put(key, value, options), number);
             }
-            let expiry = expiry::expiry(py, ttl, lease)?;
+            let expiry = expiry::expiry(py, ttl, lease, keep_ttl)?;
             let fence = fence.map(expiry::fence).transpose()?;
             self.call(py, move |client| client.put_with(key, value, expiry, fence, options), number)
         })
@@ -260,18 +261,27 @@ impl Client {
     }
 
     /// The read-modify-write form of `update`, which `distkv._client_mapping` defines.
-    #[pyo3(signature = (key, change, *, timeout=None))]
+    #[pyo3(signature = (key, change, *, ttl=None, keep_ttl=None, timeout=None))]
     fn _update_key(
         &self,
         py: Python<'_>,
         key: &Bound<'_, PyAny>,
         change: &Bound<'_, PyAny>,
+        ttl: Option<&Bound<'_, PyAny>>,
+        #[pyo3(from_py_with = argument::keep_ttl)] keep_ttl: Option<bool>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Option<api::Revision>> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
             let options = convert::options(py, timeout)?;
-            update::update(py, get(py, &self.handle)?, key, change, options)
+            update::update(
+                py,
+                get(py, &self.handle)?,
+                key,
+                change,
+                expiry::ttl_options(ttl, keep_ttl)?,
+                options,
+            )
         })
     }
 
@@ -324,17 +334,21 @@ impl Client {
     }
 
     /// An update whose new values the caller makes, for `_next`.
+    #[pyo3(signature = (key, *, ttl=None, keep_ttl=None, timeout=None))]
     fn _update(
         &self,
         py: Python<'_>,
         key: &Bound<'_, PyAny>,
+        ttl: Option<&Bound<'_, PyAny>>,
+        #[pyo3(from_py_with = argument::keep_ttl)] keep_ttl: Option<bool>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Update> {
         guard(py, || {
             let key = convert::bytes("key", key)?;
             let options = convert::options(py, timeout)?;
             let connection = get(py, &self.handle)?;
-            Ok(Update(py.detach(move || connection.client().begin_update(key, options))))
+            let ttl = expiry::ttl_options(ttl, keep_ttl)?;
+            Ok(Update(py.detach(move || connection.client().begin_update_with(key, ttl, options))))
         })
     }
 

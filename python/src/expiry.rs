@@ -48,16 +48,29 @@ pub fn lease(given: &Bound<'_, PyAny>) -> PyResult<LeaseId> {
     }
 }
 
-/// Converts the arguments `ttl` and `lease` of a put.
+/// Converts the arguments `ttl`, `lease` and `keep_ttl` of a put.
 ///
 /// # Errors
-/// As [`ttl`] and [`lease`]; `InvalidArgument` if both are given.
+/// As [`ttl`] and [`lease`]; `InvalidArgument` if more than one is given.
 pub fn expiry(
     py: Python<'_>,
     given_ttl: Option<&Bound<'_, PyAny>>,
     given_lease: Option<&Bound<'_, PyAny>>,
+    keep_ttl: bool,
 ) -> PyResult<Expiry> {
-    raise(py, Expiry::new(given_ttl.map(ttl).transpose()?, given_lease.map(lease).transpose()?))
+    let expiry = Expiry::new(given_ttl.map(ttl).transpose()?, given_lease.map(lease).transpose()?);
+    raise(py, expiry.and_then(|expiry| expiry.keeping(keep_ttl)))
+}
+
+/// Converts the arguments `ttl` and `keep_ttl` of an increment or an update.
+///
+/// # Errors
+/// As [`ttl`].
+pub fn ttl_options(
+    given_ttl: Option<&Bound<'_, PyAny>>,
+    keep_ttl: Option<bool>,
+) -> PyResult<api::TtlOptions> {
+    Ok(api::TtlOptions { ttl: given_ttl.map(ttl).transpose()?, keep_ttl })
 }
 
 /// Converts the last item of `("put", key, value, {"ttl": .., "lease": ..})`.
@@ -65,14 +78,19 @@ pub fn expiry(
 /// # Errors
 /// `TypeError` for an unknown key; as [`expiry`].
 pub fn from_dict(given: &Bound<'_, PyDict>) -> PyResult<Expiry> {
-    let (ttl, lease) = (given.get_item("ttl")?, given.get_item("lease")?);
-    if given.len() > usize::from(ttl.is_some()) + usize::from(lease.is_some()) {
+    let known = [given.get_item("ttl")?, given.get_item("lease")?, given.get_item("keep_ttl")?];
+    if given.len() > known.iter().flatten().count() {
         let keys = given.keys().repr()?;
-        let message = format!("the options of a put are `ttl` and `lease`, not {keys}");
+        let message = format!("the options of a put are `ttl`, `lease` and `keep_ttl`, not {keys}");
         return Err(PyTypeError::new_err(message));
     }
-    let [ttl, lease] = [ttl, lease].map(|value| value.filter(|value| !value.is_none()));
-    expiry(given.py(), ttl.as_ref(), lease.as_ref())
+    let [ttl, lease, keep] = known.map(|value| value.filter(|value| !value.is_none()));
+    expiry(
+        given.py(),
+        ttl.as_ref(),
+        lease.as_ref(),
+        keep.as_ref().map_or(Ok(false), argument::keep_ttl)?,
+    )
 }
 
 /// Converts a lock or a `distkv.Fence`.

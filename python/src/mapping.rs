@@ -26,7 +26,7 @@ impl Client {
         key: &Bound<'py, PyAny>,
         value: &Bound<'py, PyAny>,
     ) -> PyResult<()> {
-        self.put(py, key, value, None, false, None, None, None, None).map(drop)
+        self.put(py, key, value, None, false, None, None, false, None, None).map(drop)
     }
 
     fn __delitem__<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<()> {

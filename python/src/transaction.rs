@@ -10,7 +10,7 @@ use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict};
 
-use crate::client::{Client, object};
+use crate::client::{Client, number, object};
 use crate::errors::{guard, raise};
 use crate::handle::{Handle, Resource, get};
 use crate::{argument, check, convert, expiry, many};
@@ -151,9 +151,9 @@ impl Transaction {
         })
     }
 
-    /// Sets the value of a key when the transaction commits. Does not block. `ttl` and `lease` are as for
-    /// `Client.put`.
-    #[pyo3(signature = (key, value, *, ttl=None, lease=None))]
+    /// Sets the value of a key when the transaction commits. Does not block. `ttl`, `lease` and `keep_ttl` are
+    /// as for `Client.put`.
+    #[pyo3(signature = (key, value, *, ttl=None, lease=None, keep_ttl=None))]
     fn put(
         &self,
         py: Python<'_>,
@@ -161,11 +161,31 @@ impl Transaction {
         value: &Bound<'_, PyAny>,
         ttl: Option<&Bound<'_, PyAny>>,
         lease: Option<&Bound<'_, PyAny>>,
+        keep_ttl: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<()> {
         guard(py, || {
             let (key, value) = (self.written("key", key)?, self.written("value", value)?);
-            let expiry = self.required(py, expiry::expiry(py, ttl, lease))?;
+            let keep_ttl = self.required(py, keep_ttl.map_or(Ok(false), argument::keep_ttl))?;
+            let expiry = self.required(py, expiry::expiry(py, ttl, lease, keep_ttl))?;
             raise(py, get(py, &self.handle)?.put_with(key, value, expiry))
+        })
+    }
+
+    /// Reads an integer, writes its sum with `by` when the transaction commits, and returns that sum. The key keeps
+    /// its TTL or lease unless `keep_ttl` is False. `ttl` is as for `Client.increment`.
+    #[pyo3(signature = (key, by=1, *, ttl=None, keep_ttl=None))]
+    fn increment<'py>(
+        &self,
+        py: Python<'py>,
+        key: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::by)] by: i64,
+        ttl: Option<&Bound<'_, PyAny>>,
+        #[pyo3(from_py_with = argument::keep_ttl)] keep_ttl: Option<bool>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let key = self.written("key", key)?;
+            let ttl = self.required(py, expiry::ttl_options(ttl, keep_ttl))?;
+            self.call(py, move |attempt| attempt.increment(key, by, ttl), number)
         })
     }
 
@@ -250,7 +270,8 @@ impl Client {
     ///
     /// checks: `Check` objects. If one fails, nothing is written, and ConflictError has its index as `check`.
     /// writes: `("put", key, value)` and `("delete", key)`, applied in order. A key expires with
-    ///     `("put", key, value, {"ttl": 30})` or `("put", key, value, {"lease": lease})`.
+    ///     `("put", key, value, {"ttl": 30})` or `("put", key, value, {"lease": lease})`, and keeps its expiry
+    ///     with `{"keep_ttl": True}`.
     /// fence: as for `put`.
     ///
     ///     >>> checks = [distkv.Check.absent("user/1"), distkv.Check.absent("name/Ada")]

@@ -22,13 +22,14 @@ pub fn update(
     connection: Connection,
     key: Bytes,
     change: &Bound<'_, PyAny>,
+    ttl: api::TtlOptions,
     options: CallOptions,
 ) -> PyResult<Option<Revision>> {
     if !change.is_callable() {
         let type_name = change.get_type().name()?;
         return Err(PyTypeError::new_err(format!("change must be callable, not `{type_name}`")));
     }
-    let update = py.detach(move || connection.client().begin_update(key, options));
+    let update = py.detach(move || connection.client().begin_update_with(key, ttl, options));
     let mut made = None;
     loop {
         match wait(py, || update.next(made.take()))? {

@@ -17,13 +17,17 @@ use crate::{bytes, convert, guard, handles};
 /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
 /// the new value. An absent key counts as 0.
 ///
+/// The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is set
+/// only if the key has no expiry yet, so later increments do not extend it.
+///
 /// DISTKV_INVALID_ARGUMENT if the value is not such an integer or the sum overflows; DISTKV_UNSUPPORTED below
 /// feature level 3. Since API version 4.
 ///
 /// @param key 1 byte to 16 KiB. Borrowed for the call.
-/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param options Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
+/// Read during the call only.
 /// @param value Receives the result, 0 on failure. May be NULL.
-/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_increment(
     client: *const distkv_client,
@@ -35,8 +39,9 @@ pub extern "C" fn distkv_client_increment(
     let start = || {
         let client = distkv_client::get(client)?;
         let key = bytes::copy(key, "key", api::limits::KEY_BYTES)?;
-        let options = distkv_options::for_plain_write(options)?;
-        Ok(client.increment(key, by, options))
+        let ttl = distkv_options::ttl_options(options)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.increment_with(key, by, ttl, options))
     };
     guard::call(|| {
         let out = Out::optional(value, 0);
@@ -58,8 +63,9 @@ pub extern "C" fn distkv_client_increment_async(
     let start = || {
         let client = distkv_client::get(client)?;
         let key = bytes::copy(key, "key", api::limits::KEY_BYTES)?;
-        let options = distkv_options::for_plain_write(options)?;
-        Ok(client.increment(key, by, options))
+        let ttl = distkv_options::ttl_options(options)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.increment_with(key, by, ttl, options))
     };
     distkv_future::begin(start, Ok)
 }

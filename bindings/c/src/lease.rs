@@ -113,8 +113,8 @@ pub extern "C" fn distkv_lease_ttl_ms(lease: *const distkv_lease) -> u64 {
 }
 
 /// Call: distkv_client_put attaches the key to the lease with this id (distkv_lease_id), and returns
-/// DISTKV_NOT_FOUND if that has ended. Cannot be combined with a TTL. Other calls that write values return
-/// DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before. Since API version 5.
+/// DISTKV_NOT_FOUND if that has ended. Cannot be combined with a TTL. So does distkv_client_put_many; other calls that
+/// write values return DISTKV_INVALID_ARGUMENT. Default: no lease, even if the key had one before. Since API version 5.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]

@@ -130,7 +130,7 @@ fn read(found: Vec<Result<Option<Entry>>>) -> distkv_answers {
 }
 
 /// Sets the values of many keys, and blocks until each write is committed by a quorum. Equivalent to
-/// distkv_client_batch with only puts.
+/// distkv_client_batch with only puts. Since API version 10, a ttl, lease or keep_ttl in the options applies to every key.
 ///
 /// @param keys    `count` keys, each 1 byte to 16 KiB. The array and what it points to are borrowed for the
 ///                call. May be NULL if `count` is 0.
@@ -187,7 +187,7 @@ fn put_many(
     let keys = KEYS_TO_PUT.copy(keys, count)?;
     let values = VALUES_TO_PUT.copy(values, count)?;
     let puts = keys.into_iter().zip(values).map(|(key, value)| Change::Put { key, value });
-    apply(&client, puts.collect(), options)
+    apply(&client, puts.collect(), distkv_options::expiry(options)?, options)
 }
 
 /// Creates an empty batch; never NULL. Free it with distkv_batch_free. Thread-safe.
@@ -303,19 +303,18 @@ fn send(
         }
         Ok(batch.changes.iter().map(|(change, _)| change.clone()).collect())
     })?;
-    apply(&client, changes, options)
+    distkv_options::reject_expiry(options)?;
+    apply(&client, changes, Expiry::Never, options)
 }
 
 fn apply(
     client: &Client,
     changes: Vec<Change>,
+    expiry: Expiry,
     options: *const distkv_options,
 ) -> Result<Op<Vec<Result<Changed>>>> {
-    let call = distkv_options::for_plain_write(options)?;
-    Ok(match distkv_options::is_by_partition(options) {
-        true => client.batch_by_partition(changes, call),
-        false => client.batch(changes, call),
-    })
+    let call = distkv_options::for_unfenced_write(options)?;
+    Ok(client.batch_with(changes, expiry, distkv_options::is_by_partition(options), call))
 }
 
 fn changed(made: Vec<Result<Changed>>) -> distkv_answers {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvcore::api::{
     CallOptions, Error, Expiry, Fence, Kind, LeaseId, NodeOptions, Rescale, Result, Retune,
-    ScanOptions, Setting, SettingScope, SettingType, Settings, WatchOptions,
+    ScanOptions, Setting, SettingScope, SettingType, Settings, TtlOptions, WatchOptions,
 };
 
 use crate::error::distkv_error;
@@ -26,6 +26,7 @@ pub struct distkv_options {
     pub(crate) watch: WatchOptions,
     pub(crate) ttl: Option<Duration>,
     pub(crate) lease: Option<LeaseId>,
+    pub(crate) keep_ttl: Option<bool>,
     /// A fence that could not be copied is kept as an error, so that no write goes ahead without it.
     pub(crate) fence: Option<Result<Fence>>,
     pub(crate) backup_rate: Option<u64>,
@@ -63,17 +64,33 @@ impl distkv_options {
     /// expires, or write without the lock.
     pub(crate) fn for_plain_write(options: *const distkv_options) -> Result<CallOptions> {
         distkv_options::reject_expiry(options)?;
+        distkv_options::for_unfenced_write(options)
+    }
+
+    /// The TTL options of an increment or an update, which support no lease or fence.
+    pub(crate) fn ttl_options(options: *const distkv_options) -> Result<TtlOptions> {
+        distkv_options::for_unfenced_write(options)?;
+        handles::look_if_any(options, |options| match options {
+            Some(distkv_options { lease: Some(_), .. }) => Err(unsupported("lease")),
+            Some(&distkv_options { ttl, keep_ttl, .. }) => Ok(TtlOptions { ttl, keep_ttl }),
+            None => Ok(TtlOptions::default()),
+        })
+    }
+
+    /// The options of a write that supports no fence.
+    pub(crate) fn for_unfenced_write(options: *const distkv_options) -> Result<CallOptions> {
         match distkv_options::fence(options)? {
             Some(_) => Err(unsupported("fence")),
             None => Ok(distkv_options::for_call(options)),
         }
     }
 
-    /// Fails if a TTL or lease is set.
+    /// Fails if a TTL, a lease or `keep_ttl` is set.
     pub(crate) fn reject_expiry(options: *const distkv_options) -> Result<()> {
         handles::look_if_any(options, |options| match options {
             Some(distkv_options { ttl: Some(_), .. }) => Err(unsupported("ttl")),
             Some(distkv_options { lease: Some(_), .. }) => Err(unsupported("lease")),
+            Some(distkv_options { keep_ttl: Some(true), .. }) => Err(unsupported("keep_ttl")),
             _ => Ok(()),
         })
     }
@@ -81,7 +98,9 @@ impl distkv_options {
     /// When the key of a put expires.
     pub(crate) fn expiry(options: *const distkv_options) -> Result<Expiry> {
         handles::look_if_any(options, |options| {
-            options.map_or(Ok(Expiry::Never), |options| Expiry::new(options.ttl, options.lease))
+            options.map_or(Ok(Expiry::Never), |options| {
+                Expiry::new(options.ttl, options.lease)?.keeping(options.keep_ttl == Some(true))
+            })
         })
     }
 

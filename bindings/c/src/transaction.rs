@@ -32,7 +32,7 @@ impl distkv_transaction {
         Ok(distkv_transaction { attempt, borrowed: false })
     }
 
-    fn get(transaction: *const distkv_transaction) -> Result<Transaction> {
+    pub(crate) fn get(transaction: *const distkv_transaction) -> Result<Transaction> {
         handles::look(transaction, "transaction", |transaction| transaction.attempt.get())
     }
 

@@ -17,7 +17,8 @@ use crate::transaction::{self, distkv_transaction};
 use crate::{bytes, guard};
 
 /// Call: distkv_client_put writes a key that is deleted after this many milliseconds, from 1 to 100 years. The put
-/// validates it, and rejects it together with a lease. Other calls that write values return
+/// validates it, and rejects it together with a lease. So do distkv_client_put_many and distkv_client_update. An increment
+/// sets the TTL only if the key has no expiry. Other calls that write values return
 /// DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
@@ -58,6 +59,94 @@ pub extern "C" fn distkv_transaction_put_ttl(
     ttl_ms: u64,
 ) -> *mut distkv_error {
     put_expiring(transaction, key, value, Expiry::After(Duration::from_millis(ttl_ms)))
+}
+
+/// Call: whether the key of a put, put_many, update or increment keeps its TTL or lease, or becomes permanent. Keeping
+/// needs feature level 8, and cannot be combined with a TTL or lease. Default: it becomes permanent, and the client
+/// logs a warning the first time that an update or increment removes an expiry. Since API version 10.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_keep_ttl(
+    options: *mut distkv_options,
+    keep_ttl: bool,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.keep_ttl = Some(keep_ttl);
+        Ok(())
+    })
+}
+
+/// Like distkv_batch_put, for a key that keeps its TTL or lease. Only distkv_client_commit accepts such a batch. Since
+/// API version 10.
+///
+/// @return As distkv_batch_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_batch_put_keep_ttl(
+    batch: *mut distkv_batch,
+    key: distkv_slice,
+    value: distkv_slice,
+) -> *mut distkv_error {
+    many::add_put(batch, key, value, Expiry::Keep)
+}
+
+/// Like distkv_transaction_put, for a key that keeps its TTL or lease. Since API version 10.
+///
+/// @return As distkv_transaction_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_transaction_put_keep_ttl(
+    transaction: *const distkv_transaction,
+    key: distkv_slice,
+    value: distkv_slice,
+) -> *mut distkv_error {
+    put_expiring(transaction, key, value, Expiry::Keep)
+}
+
+/// Reads an integer, and buffers its sum with `by`; see distkv_client_increment. The key keeps its TTL or lease unless
+/// keep_ttl is false. After a failure the commit fails too. Since API version 10.
+///
+/// @param key     1 byte to 16 KiB. Borrowed for the call.
+/// @param options Call options (ttl or keep_ttl), or NULL. Read during the call only.
+/// @param value   Receives the sum, 0 on failure. May be NULL.
+/// @return As distkv_transaction_get and distkv_client_increment. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_transaction_increment(
+    transaction: *const distkv_transaction,
+    key: distkv_slice,
+    by: i64,
+    options: *const distkv_options,
+    value: *mut i64,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::optional(value, 0);
+        out.set(guard::wait(|| increment(transaction, key, by, options))?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_transaction_increment. It must complete before the commit. Since API version 10.
+///
+/// @return A future, never NULL; distkv_future_get_integer returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_transaction_increment_async(
+    transaction: *const distkv_transaction,
+    key: distkv_slice,
+    by: i64,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| increment(transaction, key, by, options), Ok)
+}
+
+fn increment(
+    transaction: *const distkv_transaction,
+    key: distkv_slice,
+    by: i64,
+    options: *const distkv_options,
+) -> Result<Op<i64>> {
+    let attempt = distkv_transaction::get(transaction)?;
+    bytes::copy(key, "key", KEY_BYTES)
+        .and_then(|key| Ok(attempt.increment(key, by, distkv_options::ttl_options(options)?)))
+        .inspect_err(|error| attempt.fail(error.again()))
 }
 
 pub(crate) fn put_expiring(

@@ -54,7 +54,8 @@ pub extern "C" fn distkv_update_put(update: *mut distkv_update, value: distkv_sl
 /// @param key       1 byte to 16 KiB. Borrowed for the call.
 /// @param change    The function. It is called on the calling thread, and may use the client itself.
 /// @param user_data Passed to it. May be NULL.
-/// @param options   Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param options   Call options (timeout; since API version 10, ttl or keep_ttl), NULL for the client's defaults.
+///                  Read during the call only.
 /// @param revision  Receives the revision of the new value; 0 if the function set none, and on failure. May be
 ///                  NULL.
 /// @return As distkv_client_put; DISTKV_CONFLICT after 1000 conflicts, or if conflicts last until the timeout.
@@ -74,7 +75,12 @@ pub extern "C" fn distkv_client_update(
         let key = bytes::copy(key, "key", KEY_BYTES)?;
         let change = change.ok_or_else(|| handles::null("change"))?;
         let make = |found| make(change, found, user_data);
-        let updated = client.update_here(key, make, distkv_options::for_plain_write(options)?)?;
+        let updated = client.update_here_with(
+            key,
+            make,
+            distkv_options::ttl_options(options)?,
+            distkv_options::for_call(options),
+        )?;
         out.set(updated.unwrap_or(0));
         Ok(())
     })
@@ -104,7 +110,12 @@ pub extern "C" fn distkv_client_update_async(
         let key = bytes::copy(key, "key", KEY_BYTES)?;
         let change = change.ok_or_else(|| handles::null("change"))?;
         let make = move |found| make(change, found, held.get());
-        Ok(client.update_apart(key, make, distkv_options::for_plain_write(options)?))
+        Ok(client.update_apart_with(
+            key,
+            make,
+            distkv_options::ttl_options(options)?,
+            distkv_options::for_call(options),
+        ))
     };
     distkv_future::begin(start, |revision| Ok(revision.unwrap_or(0)))
 }

@@ -27,8 +27,9 @@ impl ClientHandle {
     ) -> Result<i64, CallError> {
         let start = || {
             let key = api::Bytes::from(key);
+            let ttl = api::TtlOptions::default();
             let options = options.options()?;
-            Ok(self.client.increment(key, by, options))
+            Ok(self.client.increment_with(key, by, ttl, options))
         };
         call_unless_cancelled(cancel, start).await.map(Export::export)
     }

@@ -8,7 +8,7 @@ use kvcore::api::{self, Client, Node};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::error::CallError;
-use crate::expiry::Write;
+use crate::expiry::{Expiry, TtlOptions, Write};
 use crate::lock::Fence;
 use crate::many::{Change, Changed, Read};
 use crate::number;
@@ -143,17 +143,33 @@ impl ClientHandle {
     pub async fn batch(
         &self,
         changes: Vec<Change>,
+        expiry: Expiry,
+        by_partition: bool,
         options: CallOptions,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<Vec<Changed>, CallError> {
         let changes = changes.into_iter().map(Into::into).collect();
-        let answers = call(cancel, || Ok(self.client.batch(changes, options.options()?))).await?;
+        let start = || {
+            Ok(self.client.batch_with(
+                changes,
+                expiry.try_into()?,
+                by_partition,
+                options.options()?,
+            ))
+        };
+        let answers = call(cancel, start).await?;
         Ok(answers.into_iter().map(Changed::from).collect())
     }
 
     /// Begins to make another value of the one that a key has: [`UpdateHandle::next`] does it.
-    pub fn update(&self, key: Vec<u8>, options: CallOptions) -> Result<UpdateHandle, CallError> {
-        let update = || Ok(self.client.begin_update(key.into(), options.options()?));
+    pub fn update(
+        &self,
+        key: Vec<u8>,
+        ttl: TtlOptions,
+        options: CallOptions,
+    ) -> Result<UpdateHandle, CallError> {
+        let update =
+            || Ok(self.client.begin_update_with(key.into(), ttl.try_into()?, options.options()?));
         Ok(guard(update).map(UpdateHandle::new)?)
     }
 

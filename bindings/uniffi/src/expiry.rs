@@ -12,13 +12,16 @@ use crate::many::Change;
 use crate::number;
 use crate::options::CallOptions;
 
-/// When a key is deleted. At most one field may be set; with neither, the key does not expire.
+/// When a key is deleted. At most one field may be set; with none, the key does not expire.
 #[derive(Clone, Copy, Debug, uniffi::Record)]
 pub struct Expiry {
     /// After this time.
     pub ttl_ms: Option<i64>,
     /// When the lease with this id ends.
     pub lease: Option<i64>,
+    /// When it would have been without this write.
+    #[uniffi(default = false)]
+    pub keep_ttl: bool,
 }
 
 impl TryFrom<Expiry> for api::Expiry {
@@ -26,7 +29,25 @@ impl TryFrom<Expiry> for api::Expiry {
 
     fn try_from(expiry: Expiry) -> api::Result<api::Expiry> {
         let ttl = number::time_if_any("ttl", expiry.ttl_ms)?;
-        api::Expiry::new(ttl, number::given_if_any("lease", expiry.lease)?.map(api::LeaseId))
+        api::Expiry::new(ttl, number::given_if_any("lease", expiry.lease)?.map(api::LeaseId))?
+            .keeping(expiry.keep_ttl)
+    }
+}
+
+/// What an increment or an update does with its key's expiry.
+#[derive(Clone, Copy, Debug, uniffi::Record)]
+pub struct TtlOptions {
+    /// The TTL.
+    pub ttl_ms: Option<i64>,
+    /// Whether the key keeps its expiry.
+    pub keep_ttl: Option<bool>,
+}
+
+impl TryFrom<TtlOptions> for api::TtlOptions {
+    type Error = api::Error;
+
+    fn try_from(TtlOptions { ttl_ms, keep_ttl }: TtlOptions) -> api::Result<api::TtlOptions> {
+        Ok(api::TtlOptions { ttl: number::time_if_any("ttl", ttl_ms)?, keep_ttl })
     }
 }
 
@@ -70,6 +91,21 @@ impl From<api::Ttl> for Ttl {
 
 #[uniffi::export]
 impl ClientHandle {
+    /// Like `increment`, for a key that expires.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn increment_with(
+        &self,
+        key: Vec<u8>,
+        by: i64,
+        ttl: TtlOptions,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<i64, CallError> {
+        let start =
+            || Ok(self.client.increment_with(key.into(), by, ttl.try_into()?, options.options()?));
+        call_unless_cancelled(cancel, start).await
+    }
+
     /// Sets the value and the expiry of a key, unless the fence's lock is lost; the new revision.
     #[uniffi::method(default(cancel = None))]
     pub async fn put_with(

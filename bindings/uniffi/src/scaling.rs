@@ -7,7 +7,7 @@ use kvcore::api;
 use crate::call::{Cancel, call};
 use crate::client::ClientHandle;
 use crate::error::CallError;
-use crate::many::{Change, Changed, Read};
+use crate::many::Read;
 use crate::number::given_if_any;
 use crate::options::CallOptions;
 
@@ -49,18 +49,5 @@ impl ClientHandle {
         let keys = keys.into_iter().map(Into::into).collect();
         let read = || Ok(self.client.get_many_by_partition(keys, options.options()?));
         Ok(call(cancel, read).await?.into_iter().map(Read::from).collect())
-    }
-
-    /// Like `batch`, but only the changes to one current partition are atomic.
-    #[uniffi::method(default(cancel = None))]
-    pub async fn batch_by_partition(
-        &self,
-        changes: Vec<Change>,
-        options: CallOptions,
-        cancel: Option<Arc<Cancel>>,
-    ) -> Result<Vec<Changed>, CallError> {
-        let changes = changes.into_iter().map(Into::into).collect();
-        let write = || Ok(self.client.batch_by_partition(changes, options.options()?));
-        Ok(call(cancel, write).await?.into_iter().map(Changed::from).collect())
     }
 }

@@ -6,7 +6,7 @@ use kvcore::api::{self, Bytes, Transaction};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::error::CallError;
-use crate::expiry::Expiry;
+use crate::expiry::{Expiry, TtlOptions};
 use crate::lock::Fence;
 use crate::number;
 use crate::options::ScanOptions;
@@ -120,6 +120,18 @@ impl TransactionHandle {
     /// Buffers a put of a key that expires.
     pub fn put_with(&self, key: Vec<u8>, value: Vec<u8>, expiry: Expiry) -> Result<(), CallError> {
         Ok(guard(|| self.0.put_with(key.into(), value.into(), self.converted(expiry)?))?)
+    }
+
+    /// Reads an integer, buffers its sum with `by` and returns that.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn increment(
+        &self,
+        key: Vec<u8>,
+        by: i64,
+        ttl: TtlOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<i64, CallError> {
+        call(cancel, || Ok(self.0.increment(key.into(), by, self.converted(ttl)?))).await
     }
 
     /// Makes the commit depend on a lock.

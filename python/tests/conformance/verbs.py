@@ -49,11 +49,13 @@ class Body:
         match action:
             case ["get" | "get_many" | "put" | "delete" as method, *arguments]:
                 return getattr(tx, method)(*arguments)
-            case ["put_ttl" | "put_lease", *_]:
+            case ["put_ttl" | "put_lease" | "put_keep", *_]:
                 _, key, value, expiry = as_write(action, self._handles)
                 return tx.put(key, value, **expiry)
             case ["fence", handle]:
                 return tx.fence(self._handles[handle])
+            case ["increment", key, by, options]:
+                return tx.increment(key, by, **in_seconds(options))
             case ["scan", options]:
                 return tx.scan(**options)
             case ["interfere", key, value]:
@@ -66,7 +68,7 @@ class Body:
         match action:
             case ["get_many", keys]:
                 self.reads.append([result[as_bytes(key)] for key in keys])
-            case ["get" | "scan", _]:
+            case ["get" | "scan" | "increment", *_]:
                 self.reads.append(result)
 
 
@@ -217,6 +219,8 @@ def as_write(write: list[Any], handles: dict[str, Any]) -> list[Any]:
             return ["put", key, value, {"ttl": ttl_ms / 1000}]
         case ["put_lease", key, value, handle]:
             return ["put", key, value, {"lease": handles[handle]}]
+        case ["put_keep", key, value]:
+            return ["put", key, value, {"keep_ttl": True}]
     return write
 
 

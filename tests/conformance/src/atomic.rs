@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::call::{Call, Outcome, value};
 use crate::coordination::Handles;
 use crate::value::{Data, shown};
-use crate::verb::{changed, within};
+use crate::verb::{changed, ttl_options, within};
 
 /// The operations of a client that need feature level 3.
 #[derive(Debug, Deserialize)]
@@ -61,6 +61,7 @@ pub enum Write {
     Put(Data, Data),
     PutTtl(Data, Data, u64),
     PutLease(Data, Data, String),
+    PutKeep(Data, Data),
     Delete(Data),
 }
 
@@ -75,6 +76,7 @@ impl Write {
             Write::PutLease(key, value, lease) => {
                 (put(key, value), Expiry::Lease(handles.lease(&lease)?.id()))
             }
+            Write::PutKeep(key, value) => (put(key, value), Expiry::Keep),
             Write::Delete(key) => (api::Change::Delete { key: key.0 }, Expiry::Never),
         })
     }
@@ -91,9 +93,19 @@ pub enum Action {
     Delete(Data),
     PutTtl(Data, Data, u64),
     PutLease(Data, Data, String),
+    PutKeep(Data, Data),
+    Increment(Data, i64, TtlArguments),
     Fence(String),
     Interfere(Data, Data),
     Raise,
+}
+
+/// The options of an increment in a transaction.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TtlArguments {
+    ttl_ms: Option<u64>,
+    keep_ttl: Option<bool>,
 }
 
 /// The arguments of a scan in a transaction.
@@ -197,6 +209,13 @@ impl Action {
             Action::PutLease(key, value, lease) => {
                 let expiry = Expiry::Lease(handles.lease(lease)?.id());
                 tx.put_with(key.0.clone(), value.0.clone(), expiry)?;
+            }
+            Action::PutKeep(key, value) => {
+                tx.put_with(key.0.clone(), value.0.clone(), Expiry::Keep)?
+            }
+            Action::Increment(key, by, ttl) => {
+                let sum = tx.increment(key.0.clone(), *by, ttl_options(ttl.ttl_ms, ttl.keep_ttl));
+                return Ok(Some(json!(sum.wait()?)));
             }
             Action::Fence(lock) => tx.fence(handles.lock(lock)?.fence())?,
             Action::Interfere(key, value) if first => {

@@ -30,6 +30,8 @@ pub enum Coordination {
         if_absent: bool,
         ttl_ms: Option<u64>,
         lease: Option<String>,
+        #[serde(default)]
+        keep_ttl: bool,
         fence: Option<String>,
         timeout_ms: Option<u64>,
     },
@@ -213,12 +215,14 @@ impl Coordination {
                 if_absent,
                 ttl_ms,
                 lease,
+                keep_ttl,
                 fence,
                 timeout_ms,
             } => {
                 let options = CallOptions { if_revision, if_absent, ..within(timeout_ms) };
                 let lease = lease.map(|name| handles.lease(&name)).transpose()?;
-                let expiry = Expiry::new(ttl_ms.map(ms), lease.map(|lease| lease.id()))?;
+                let expiry = Expiry::new(ttl_ms.map(ms), lease.map(|lease| lease.id()))?
+                    .keeping(keep_ttl)?;
                 let op = match (expiry, handles.fence(fence)?) {
                     (Expiry::Never, None) => client.put(key.0, new.0, options),
                     (_, fence) => client.put_with(key.0, new.0, expiry, fence, options),

@@ -46,6 +46,8 @@ pub enum Declared {
     Increment {
         key: Data,
         by: Option<i64>,
+        ttl_ms: Option<u64>,
+        keep_ttl: Option<bool>,
         timeout_ms: Option<u64>,
     },
     Count {
@@ -185,11 +187,12 @@ pub enum Declared {
 impl Declared {
     pub fn begin(self, client: &api::Client) -> api::Result<Call> {
         Ok(match self {
-            Declared::Increment { key, by, timeout_ms } => {
+            Declared::Increment { key, by, ttl_ms, keep_ttl, timeout_ms } => {
                 let key = key.0;
                 let by = by.unwrap_or(1);
+                let ttl = crate::verb::ttl_options(ttl_ms, keep_ttl);
                 let options = within(timeout_ms);
-                Call::of(client.increment(key, by, options), value)
+                Call::of(client.increment_with(key, by, ttl, options), value)
             }
             Declared::Count { prefix, consistency, prefer, timeout_ms } => {
                 let prefix = prefix.0;

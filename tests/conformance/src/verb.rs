@@ -37,6 +37,7 @@ pub enum OfClient {
     },
     PutMany {
         pairs: Vec<(Data, Data)>,
+        ttl_ms: Option<u64>,
         timeout_ms: Option<u64>,
     },
     Batch {
@@ -62,6 +63,8 @@ pub enum OfClient {
     Update {
         key: Data,
         append: Option<Data>,
+        ttl_ms: Option<u64>,
+        keep_ttl: Option<bool>,
         timeout_ms: Option<u64>,
     },
     Close {},
@@ -150,7 +153,18 @@ impl OfClient {
                 let found = |found: Option<Entry>| found.map(|entry| shown(&entry.value));
                 Call::of(client.get_many(keys, options), move |answers| each(answers, found))
             }
-            OfClient::PutMany { pairs, timeout_ms } => {
+            OfClient::PutMany { pairs, ttl_ms: Some(ms), timeout_ms } => {
+                let put =
+                    |(key, value): (Data, Data)| api::Change::Put { key: key.0, value: value.0 };
+                let (puts, expiry) = (
+                    pairs.into_iter().map(put).collect(),
+                    api::Expiry::After(Duration::from_millis(ms)),
+                );
+                Call::of(client.batch_with(puts, expiry, false, within(timeout_ms)), |made| {
+                    each(made, changed)
+                })
+            }
+            OfClient::PutMany { pairs, ttl_ms: None, timeout_ms } => {
                 let pairs = pairs.into_iter().map(|(key, value)| (key.0, value.0)).collect();
                 Call::of(client.put_many(pairs, within(timeout_ms)), |made| each(made, |one| one))
             }
@@ -186,12 +200,20 @@ impl OfClient {
                 });
                 Call::scan(scan, keys_only, take)
             }
-            OfClient::Update { key, append, timeout_ms } => {
+            OfClient::Update { key, append, ttl_ms, keep_ttl, timeout_ms } => {
                 let change = move |found: Option<Entry>| {
                     let old = found.map(|entry| entry.value).unwrap_or_default();
                     append.as_ref().map(|more| [old, more.0.clone()].concat().into())
                 };
-                Call::of(client.update(key.0, change, within(timeout_ms)), value)
+                Call::of(
+                    client.update_with(
+                        key.0,
+                        change,
+                        ttl_options(ttl_ms, keep_ttl),
+                        within(timeout_ms),
+                    ),
+                    value,
+                )
             }
             OfClient::Close {} => {
                 let client = client.clone();
@@ -334,4 +356,9 @@ impl From<NewNode> for Newcomer {
         let usual = Newcomer::default();
         Newcomer { weight: node.weight.unwrap_or(usual.weight), zone: node.zone }
     }
+}
+
+/// The arguments `ttl_ms` and `keep_ttl`.
+pub fn ttl_options(ttl_ms: Option<u64>, keep_ttl: Option<bool>) -> api::TtlOptions {
+    api::TtlOptions { ttl: ttl_ms.map(Duration::from_millis), keep_ttl }
 }

@@ -73,6 +73,7 @@ static const struct {
     {.name = "if_revision", .u64 = distkv_options_set_if_revision},
     {.name = "if_absent", .flag = distkv_options_set_if_absent},
     {.name = "ttl_ms", .u64 = distkv_options_set_ttl_ms},
+    {.name = "keep_ttl", .flag = distkv_options_set_keep_ttl},
     {.name = "key", .slice = distkv_options_set_key},
     {.name = "initial", .flag = distkv_options_set_initial},
     {.name = "mark_synced", .flag = distkv_options_set_mark_synced},

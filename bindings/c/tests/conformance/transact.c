@@ -67,6 +67,20 @@ static distkv_error *run_scan(struct run *run, const distkv_transaction *tx, con
     return error;
 }
 
+static distkv_error *run_increment(struct run *run, const distkv_transaction *tx, const cJSON *step)
+{
+    struct call *arguments = new_call("increment", cJSON_Duplicate(cJSON_GetArrayItem(step, 3), true));
+    if (!ready(arguments)) {
+        impossible(run->call, "invalid arguments of", "increment");
+    }
+    int64_t by = (int64_t)cJSON_GetNumberValue(cJSON_GetArrayItem(step, 2)), sum = 0;
+    distkv_slice key = slice(run->call, cJSON_GetArrayItem(step, 1));
+    distkv_error *error = distkv_transaction_increment(tx, key, by, arguments->options, &sum);
+    cJSON_AddItemToArray(run->reads, cJSON_CreateNumber((double)sum));
+    free_call(arguments);
+    return error;
+}
+
 static distkv_error *run_step(struct run *run, const distkv_transaction *tx, const cJSON *step)
 {
     struct call *call = run->call;
@@ -92,6 +106,12 @@ static distkv_error *run_step(struct run *run, const distkv_transaction *tx, con
     if (strcmp(what, "put_lease") == 0) {
         uint64_t lease = lease_of(call, cJSON_GetArrayItem(step, 3));
         return distkv_transaction_put_lease(tx, slice(call, first), slice(call, second), lease);
+    }
+    if (strcmp(what, "put_keep") == 0) {
+        return distkv_transaction_put_keep_ttl(tx, slice(call, first), slice(call, second));
+    }
+    if (strcmp(what, "increment") == 0) {
+        return run_increment(run, tx, step);
     }
     if (strcmp(what, "fence") == 0) {
         return distkv_transaction_fence(tx, fence_of(call, first));

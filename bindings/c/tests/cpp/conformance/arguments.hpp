@@ -134,11 +134,13 @@ public:
         read("fence", name);
         return name ? std::optional(handles.get<distkv::lock>(*name).fence()) : std::nullopt;
     }
+    bool has_expiry() const { return left_.contains("ttl_ms") || left_.contains("lease") || left_.contains("keep_ttl"); }
     distkv::put_options putting(named_handles &handles)
     {
         distkv::put_options options;
         std::optional<std::string> lease;
         read("ttl_ms", options.ttl);
+        read("keep_ttl", options.keep_ttl);
         read("lease", lease);
         if (lease) {
             options.lease = handles.get<distkv::lease>(*lease).id();

@@ -134,7 +134,7 @@ private:
     {
         const auto key = with_.argument<std::string>("key"), value = with_.argument<std::string>("value");
         const auto all = with_.putting(handles_);
-        const bool plain = !all.ttl && !all.lease && !all.fence;
+        const bool plain = !all.ttl && !all.lease && !all.keep_ttl && !all.fence;
         const distkv::write_options options{all.timeout, all.if_revision, all.if_absent};
         const auto &db = *on_.client;
         either([&] { return plain ? db.put(key, value, options) : db.put_with(key, value, all); },
@@ -181,9 +181,11 @@ private:
         for (const auto &pair : with_.argument<std::vector<std::vector<std::string>>>("pairs")) {
             pairs.emplace_back(pair.at(0), pair.at(1));
         }
-        const auto options = with_.timeout();
-        either([&] { return on_.client->put_many(pairs, options); },
-               [&] { return on_.client->put_many_async(pairs, options); },
+        const bool plain = !with_.has_expiry();
+        const auto options = with_.putting(handles_);
+        const auto &db = *on_.client;
+        either([&] { return plain ? db.put_many(pairs, options.timeout) : db.put_many_with(pairs, options); },
+               [&] { return plain ? db.put_many_async(pairs, options.timeout) : db.put_many_with_async(pairs, options); },
                [](auto answers) {
                    json all = json::array();
                    for (const auto &answer : answers.value()) {
@@ -229,11 +231,13 @@ private:
         const auto key = with_.argument<std::string>("key");
         std::optional<std::string> append;
         with_.read("append", append);
-        only([client = on_.client, key, append, limit = with_.timeout()] {
+        const bool plain = !with_.has_expiry();
+        only([client = on_.client, key, append, plain, options = with_.putting(handles_)] {
             auto change = [&](std::optional<std::string_view> old) {
                 return append ? std::optional(std::string(old.value_or("")) + *append) : std::nullopt;
             };
-            const auto revision = client->update(key, change, limit).value();
+            const auto revision =
+                (plain ? client->update(key, change, options.timeout) : client->update_with(key, change, options)).value();
             return revision != 0 ? json(revision) : json();
         });
     }
@@ -264,6 +268,14 @@ private:
     // Makes a call of bindings/api.rs, if this is one.
     bool declared(const distkv::client &db)
     {
+        if (verb_ == "increment" && with_.has_expiry()) {
+            const auto key = with_.argument<std::string>("key");
+            const auto by = with_.value_or<std::int64_t>("by", 1);
+            const auto options = with_.putting(handles_);
+            either([&] { return db.increment_with(key, by, options); },
+                   [&] { return db.increment_with_async(key, by, options); }, same<std::int64_t>);
+            return true;
+        }
         // BEGIN GENERATED: cpp_test
         if (verb_ == "increment") {
             const auto key = with_.argument<std::string>("key");

@@ -55,6 +55,8 @@ bool add_write(Target &target, const json &step, named_handles &handles)
         target.put_with(at(1), at(2), std::chrono::milliseconds(step.at(3).get<long>())).value();
     } else if (step.at(0) == "put_lease") {
         target.put_with(at(1), at(2), handles.get<distkv::lease>(at(3)).id()).value();
+    } else if (step.at(0) == "put_keep") {
+        target.put_keep_ttl(at(1), at(2)).value();
     } else if (step.at(0) == "delete") {
         target.erase(at(1)).value();
     } else {
@@ -119,6 +121,9 @@ inline json run_transaction(const distkv::client &client, const json &body, name
                 if (attempts == 1) {
                     client.put(required_bytes(step.at(1)), required_bytes(step.at(2))).value();
                 }
+            } else if (step.at(0) == "increment") {
+                const auto options = arguments(step.at(3)).putting(handles);
+                reads.push_back(tx.increment(required_bytes(step.at(1)), step.at(2).get<long>(), options).value());
             } else if (step.at(0) == "raise") {
                 throw raised();
             } else if (!add_write(tx, step, handles)) {

@@ -7,6 +7,9 @@ extension Client {
     /// Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and
     /// returns the new value. An absent key counts as 0.
     ///
+    /// The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+    /// set only if the key has no expiry yet, so later increments do not extend it.
+    ///
     /// `invalidArgument` if the value is not such an integer or the sum overflows; `unsupported` below feature
     /// level 3.
     @discardableResult

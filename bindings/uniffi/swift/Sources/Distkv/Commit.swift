@@ -50,6 +50,12 @@ public struct Write: Sendable {
         Write(native: .init(change: .put(key: key.data, value: value.data), expiry: Expiry(ttl: ttl, lease: lease)))
     }
 
+    /// The key gets that value, and with `keepTTL` keeps its TTL or lease.
+    public static func put(_ key: some DataConvertible, _ value: some DataConvertible, keepTTL: Bool) -> Write {
+        let expiry = Expiry(ttl: nil, lease: nil, keep: keepTTL)
+        return Write(native: .init(change: .put(key: key.data, value: value.data), expiry: expiry))
+    }
+
     /// The key is removed.
     public static func delete(_ key: some DataConvertible) -> Write {
         Write(.delete(key))

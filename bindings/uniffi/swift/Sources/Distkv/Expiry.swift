@@ -28,15 +28,55 @@ extension Client {
         fence: (any FenceRef)? = nil,
         timeout: Duration? = nil
     ) async throws -> Int {
+        try await put(
+            key, value, ifRevision: ifRevision, ifAbsent: ifAbsent, ttl: ttl, lease: lease, keepTTL: false,
+            fence: fence, timeout: timeout)
+    }
+
+    /// The same, where `keepTTL` makes the key keep its TTL or lease.
+    @discardableResult
+    public func put(
+        _ key: some DataConvertible,
+        _ value: some DataConvertible,
+        ifRevision: Int? = nil,
+        ifAbsent: Bool = false,
+        ttl: Duration? = nil,
+        lease: (any LeaseRef)? = nil,
+        keepTTL: Bool,
+        fence: (any FenceRef)? = nil,
+        timeout: Duration? = nil
+    ) async throws -> Int {
         let (key, value, fence) = (key.data, value.data, fence?.fence.native)
         try carry(key, value, fence?.key)
-        let expiry = Expiry(ttl: ttl, lease: lease)
+        let expiry = Expiry(ttl: ttl, lease: lease, keep: keepTTL)
         let options = CallOptions(changing: timeout, ifRevision: ifRevision, ifAbsent: ifAbsent)
         let revision = try await call {
             try await self.handle.putWith(
                 key: key, value: value, expiry: expiry, fence: fence, options: options, cancel: $0)
         }
         return Int(revision)
+    }
+
+    /// Increments a key that expires.
+    ///
+    /// - Parameters:
+    ///   - key: holds the integer.
+    ///   - by: what to add.
+    ///   - ttl: is set only if the key has no expiry yet, so later increments do not extend it.
+    ///   - keepTTL: whether the key keeps its TTL or lease, or becomes permanent.
+    ///   - timeout: of the call.
+    @discardableResult
+    @_disfavoredOverload
+    public func increment(
+        _ key: some DataConvertible, by: Int = 1, ttl: Duration? = nil, keepTTL: Bool? = nil, timeout: Duration? = nil
+    ) async throws -> Int {
+        let (key, options) = (key.data, CallOptions(changing: timeout))
+        try carry(key)
+        let ttl = TtlOptions(ttlMs: ttl?.milliseconds, keepTtl: keepTTL)
+        let sum = try await call {
+            try await self.handle.incrementWith(key: key, by: Int64(by), ttl: ttl, options: options, cancel: $0)
+        }
+        return Int(sum)
     }
 
     /// Removes a key, and returns whether it existed. Throws a `conflict` if the lock of `fence` is lost.
@@ -77,7 +117,7 @@ extension Client {
 }
 
 extension Expiry {
-    init(ttl: Duration?, lease: (any LeaseRef)?) {
-        self.init(ttlMs: ttl?.milliseconds, lease: lease.map { Int64($0.id.value) })
+    init(ttl: Duration?, lease: (any LeaseRef)?, keep: Bool = false) {
+        self.init(ttlMs: ttl?.milliseconds, lease: lease.map { Int64($0.id.value) }, keepTtl: keep)
     }
 }

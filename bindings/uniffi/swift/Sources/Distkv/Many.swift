@@ -55,9 +55,20 @@ extension Client {
     public func putMany(
         _ pairs: some Sequence<(some DataConvertible, some DataConvertible)>, byPartition: Bool, timeout: Duration? = nil
     ) async throws -> [Int] {
+        try await putMany(pairs, ttl: nil, byPartition: byPartition, timeout: timeout)
+    }
+
+    /// The same with one expiry for all keys, as for `put`.
+    @discardableResult
+    @_disfavoredOverload
+    public func putMany(
+        _ pairs: some Sequence<(some DataConvertible, some DataConvertible)>, ttl: Duration? = nil,
+        lease: (any LeaseRef)? = nil, keepTTL: Bool = false, byPartition: Bool = false, timeout: Duration? = nil
+    ) async throws -> [Int] {
+        let expiry = Expiry(ttl: ttl, lease: lease, keep: keepTTL)
         let changes = pairs.map { key, value in Change.put(key, value) }
         var revisions: [Int] = []
-        for case .put(let revision) in try await batch(changes, byPartition: byPartition, timeout: timeout) {
+        for case .put(let revision) in try await sendBatch(changes, expiry, byPartition, timeout) {
             revisions.append(revision)
         }
         return revisions
@@ -83,12 +94,18 @@ extension Client {
     public func batch(
         _ changes: some Sequence<Change>, byPartition: Bool, timeout: Duration? = nil
     ) async throws -> [Changed] {
+        try await sendBatch(changes, Expiry(ttl: nil, lease: nil), byPartition, timeout)
+    }
+
+    private func sendBatch(
+        _ changes: some Sequence<Change>, _ expiry: Expiry, _ byPartition: Bool, _ timeout: Duration?
+    ) async throws -> [Changed] {
         let changes = changes.map(\.native)
         try carry(changes.reduce(0) { $0 + $1.bytes })
         let options = CallOptions(changing: timeout)
         let answers: [DistkvFFI.Changed] = try await call { cancel in
-            if byPartition { return try await self.handle.batchByPartition(changes: changes, options: options, cancel: cancel) }
-            return try await self.handle.batch(changes: changes, options: options, cancel: cancel)
+            try await self.handle.batch(
+                changes: changes, expiry: expiry, byPartition: byPartition, options: options, cancel: cancel)
         }
         var results: [Changed] = []
         results.reserveCapacity(answers.count)

@@ -56,6 +56,24 @@ public struct Transaction: Sendable {
         try callNow { try handle.putWith(key: key, value: value, expiry: Expiry(ttl: ttl, lease: lease)) }
     }
 
+    /// Buffers a put, where `keepTTL` makes the key keep its TTL or lease.
+    public func put(_ key: some DataConvertible, _ value: some DataConvertible, keepTTL: Bool) throws {
+        let (key, value) = (key.data, value.data)
+        try checkWrite(bytes: key.count + value.count)
+        try callNow { try handle.putWith(key: key, value: value, expiry: Expiry(ttl: nil, lease: nil, keep: keepTTL)) }
+    }
+
+    /// Reads an integer, buffers its sum with `by` and returns that; see `Client.increment`. The key keeps its TTL or
+    /// lease unless `keepTTL` is false.
+    @discardableResult
+    public func increment(
+        _ key: some DataConvertible, by: Int = 1, ttl: Duration? = nil, keepTTL: Bool? = nil
+    ) async throws -> Int {
+        let (key, ttl) = (key.data, TtlOptions(ttlMs: ttl?.milliseconds, keepTtl: keepTTL))
+        try checkWrite(bytes: key.count)
+        return Int(try await call { try await handle.increment(key: key, by: Int64(by), ttl: ttl, cancel: $0) })
+    }
+
     /// Makes the commit depend on a lock. If that is lost, `Client.transact` throws a `conflict` with no retry.
     public func fence(_ fence: some FenceRef) throws {
         let fence = fence.fence.native

@@ -18,9 +18,23 @@ extension Client {
         isolation: isolated (any Actor)? = #isolation,
         _ change: (Data?) async throws -> (any DataConvertible)?
     ) async throws -> Int? {
-        let key = key.data
+        try await update(key, ttl: nil, keepTTL: nil, timeout: timeout, isolation: isolation, change)
+    }
+
+    /// The same for a key that expires: `ttl` restarts its TTL, and `keepTTL` keeps its TTL or lease.
+    @discardableResult
+    @_disfavoredOverload
+    public func update(
+        _ key: some DataConvertible,
+        ttl: Duration? = nil,
+        keepTTL: Bool? = nil,
+        timeout: Duration? = nil,
+        isolation: isolated (any Actor)? = #isolation,
+        _ change: (Data?) async throws -> (any DataConvertible)?
+    ) async throws -> Int? {
+        let (key, ttl) = (key.data, TtlOptions(ttlMs: ttl?.milliseconds, keepTtl: keepTTL))
         try carry(key)
-        let update = try callNow { try handle.update(key: key, options: CallOptions(changing: timeout)) }
+        let update = try callNow { try handle.update(key: key, ttl: ttl, options: CallOptions(changing: timeout)) }
         var made: Data?
         while true {
             switch try await call({ [made] in try await update.next(made: made, cancel: $0) }) {

@@ -4,6 +4,10 @@ import Foundation
 extension Client {
     /// The call of a script that uses TTLs, leases, locks or watches; `nil` for other calls.
     func coordinate(_ verb: String, _ with: inout Arguments, _ handles: Handles) throws -> Call? {
+        let expires = ["ttl_ms", "lease"].contains { with.peek($0) != nil }
+        if with.peek("keep_ttl") != nil || expires && ["increment", "update", "put_many"].contains(verb) {
+            return try expiring(verb, &with, handles)
+        }
         switch verb {
         case "put" where ["ttl_ms", "lease", "fence"].contains(where: { with.peek($0) != nil }):
             let (key, value) = (try with.required("key"), try with.required("value"))

@@ -38,6 +38,9 @@ final class Handles: @unchecked Sendable {
     func write(_ value: Value) throws -> Write {
         if let change = value.change { return Write(change) }
         guard case .list(let action) = value else { throw Problem("unknown write \(value)") }
+        if action.count == 3, action[0] == .text("put_keep"), let key = action[1].data, let value = action[2].data {
+            return .put(key, value, keepTTL: true)
+        }
         let put = try expiringPut(action)
         return .put(put.key, put.value, ttl: put.ttl, lease: put.lease)
     }

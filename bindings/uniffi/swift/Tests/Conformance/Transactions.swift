@@ -49,6 +49,16 @@ extension Client {
         case (.text("put_ttl")?, _), (.text("put_lease")?, _):
             let put = try handles.expiringPut(step)
             try tx.put(put.key, put.value, ttl: put.ttl, lease: put.lease)
+        case (.text("put_keep")?, let key?) where step.count == 3:
+            try tx.put(bytes(key), bytes(step[2]), keepTTL: true)
+        case (.text("increment")?, let key?) where step.count == 4:
+            guard case .number(let by) = step[2], case .record(let fields) = step[3] else {
+                throw Problem("invalid arguments of increment")
+            }
+            var with = Arguments(fields)
+            let (ttl, keep) = (try with.time("ttl_ms"), try with.bool("keep_ttl"))
+            try with.end()
+            return Value(of: try await tx.increment(bytes(key), by: Int(by), ttl: ttl, keepTTL: keep))
         case (.text("fence")?, .text(let name)?):
             try tx.fence(handles.find(name, Lock.self))
         case (.text("delete")?, let key?):

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use kvcore::api::{Bytes, CallOptions, Entry, Expiry, Result, limits};
+use kvcore::api::{Bytes, CallOptions, Entry, Expiry, Result, TtlOptions, limits};
 use serde::Serialize;
 
 use crate::args::consistency::{self, Freshness};
@@ -39,6 +39,9 @@ pub struct Put {
     /// Delete the key after this long, such as 30 or 2h [default: never; removes an earlier TTL]
     #[arg(long, value_name = "DURATION", value_parser = ttl::parse, allow_hyphen_values = true)]
     ttl: Option<Duration>,
+    /// Keep the key's TTL or lease
+    #[arg(long, conflicts_with = "ttl")]
+    keep_ttl: bool,
     #[command(flatten)]
     fenced: Fenced,
     /// Print a JSON object: revision
@@ -62,7 +65,7 @@ impl Put {
             if_absent: self.if_absent,
             ..options
         };
-        let expiry = Expiry::new(self.ttl, None)?;
+        let expiry = Expiry::new(self.ttl, None)?.keeping(self.keep_ttl)?;
         let revision =
             client.put_with(bytes(self.key), value, expiry, self.fenced.fence, options).wait()?;
         let text = match self.json {
@@ -166,6 +169,12 @@ pub struct Increment {
     /// The amount to add; may be negative
     #[arg(allow_negative_numbers = true, default_value_t = 1)]
     by: i64,
+    /// Delete the key after this long, unless it has a TTL or lease already, which it keeps
+    #[arg(long, value_name = "DURATION", value_parser = ttl::parse, allow_hyphen_values = true)]
+    ttl: Option<Duration>,
+    /// Keep the key's TTL or lease [default: remove it, with a warning]
+    #[arg(long, value_name = "BOOL", conflicts_with = "ttl", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    keep_ttl: Option<bool>,
     /// Print a JSON object: value
     #[arg(long)]
     json: bool,
@@ -176,7 +185,8 @@ pub struct Increment {
 impl Increment {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
-        let value = client.increment(bytes(self.key), self.by, options).wait()?;
+        let ttl = TtlOptions { ttl: self.ttl, keep_ttl: self.keep_ttl };
+        let value = client.increment_with(bytes(self.key), self.by, ttl, options).wait()?;
         report::print_number("value", value, self.json)?;
         Ok(ExitCode::SUCCESS)
     }

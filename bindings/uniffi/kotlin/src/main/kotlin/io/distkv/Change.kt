@@ -7,13 +7,23 @@ import io.distkv.ffi.Changed as NativeChanged
 
 /** One change of a batch. Text goes in as UTF-8. */
 public sealed interface Change {
-    /** The key gets that value. Only [Client.commit] accepts a [ttl] or a [lease]. */
+    /** The key gets that value. Only [Client.commit] accepts a [ttl], a [lease] or [keepTtl]. */
     public class Put(
         public val key: ByteArray,
         public val value: ByteArray,
         public val ttl: Duration? = null,
         public val lease: LeaseRef? = null,
     ) : Change {
+        /** Whether the key keeps its TTL or lease. */
+        public var keepTtl: Boolean = false
+            private set
+
+        public constructor(key: ByteArray, value: ByteArray, keepTtl: Boolean) : this(key, value) {
+            this.keepTtl = keepTtl
+        }
+        public constructor(key: String, value: String, keepTtl: Boolean) : this(key.utf8(), value.utf8(), keepTtl)
+        public constructor(key: String, value: ByteArray, keepTtl: Boolean) : this(key.utf8(), value, keepTtl)
+        public constructor(key: ByteArray, value: String, keepTtl: Boolean) : this(key, value.utf8(), keepTtl)
         public constructor(key: ByteArray, value: ByteArray) : this(key, value, null, null)
         public constructor(key: String, value: String) : this(key.utf8(), value.utf8())
         public constructor(key: String, value: ByteArray) : this(key.utf8(), value)
@@ -43,7 +53,7 @@ public sealed interface Changed {
 
 /** Converts a change for a batch, which cannot set an expiry. */
 internal fun Change.toNative(): NativeChange {
-    if (this is Change.Put && (ttl != null || lease != null)) {
+    if (this is Change.Put && (ttl != null || lease != null || keepTtl)) {
         throw DistkvException.InvalidArgument("a batch cannot set a ttl or a lease: use commit or put")
     }
     return toWrite().change
@@ -51,7 +61,7 @@ internal fun Change.toNative(): NativeChange {
 
 /** Converts a change for a commit. */
 internal fun Change.toWrite(): Write = when (this) {
-    is Change.Put -> Write(NativeChange.Put(key, value), expiry(ttl, lease))
+    is Change.Put -> Write(NativeChange.Put(key, value), expiry(ttl, lease, keepTtl))
     is Change.Delete -> Write(NativeChange.Delete(key), expiry(null, null))
 }
 

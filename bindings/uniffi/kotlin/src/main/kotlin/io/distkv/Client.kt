@@ -27,7 +27,7 @@ public class Client internal constructor(
     public val timeout: Duration = TIMEOUT,
     /** The node that it was made from: it is to be closed with the JVM, and so must not be collected before. */
     @Suppress("unused") private val node: Node? = null,
-) : Partitions(), AutoCloseable {
+) : ExpiringWrites(), AutoCloseable {
     private val direct = Direct(handle)
 
     /** The value of a key; `null` if it is absent. */
@@ -125,7 +125,7 @@ public class Client internal constructor(
         key: ByteArray,
         timeout: Duration? = null,
         change: suspend (ByteArray?) -> ByteArray?,
-    ): Long? = native { handle.update(key, changing(timeout)) }.use { runUpdate(it, change) }
+    ): Long? = update(key, timeout, null, null, change)
 
     /** The same for text. */
     public suspend fun update(
@@ -294,6 +294,9 @@ public class Client internal constructor(
     /**
      * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
      * the new value. An absent key counts as 0.
+     *
+     * The key becomes permanent, unless it is given a TTL or told to keep its expiry (feature level 8). A TTL is
+     * set only if the key has no expiry yet, so later increments do not extend it.
      *
      * [DistkvException.InvalidArgument] if the value is not such an integer or the sum overflows;
      * [DistkvException.Unsupported] below feature level 3.

@@ -1,5 +1,6 @@
 package io.distkv
 
+import io.distkv.ffi.Expiry
 import io.distkv.ffi.Read
 import io.distkv.ffi.ScalingChange
 import kotlin.time.Duration
@@ -137,12 +138,17 @@ public sealed class Partitions : Backups() {
     public suspend fun batch(changes: Iterable<Change>, byPartition: Boolean, timeout: Duration? = null): List<Changed> =
         all(sendBatch(changes, byPartition, timeout)) { it.orThrow() }
 
-    internal suspend fun putAll(changes: List<Change>, timeout: Duration?, byPartition: Boolean = false): List<Long> =
-        all(sendBatch(changes, byPartition, timeout)) { (it.orThrow() as Changed.Put).revision }
+    internal suspend fun putAll(
+        changes: List<Change>,
+        timeout: Duration?,
+        byPartition: Boolean = false,
+        expiry: Expiry = expiry(null, null),
+    ): List<Long> = all(sendBatch(changes, byPartition, timeout, expiry)) { (it.orThrow() as Changed.Put).revision }
 
-    private suspend fun sendBatch(changes: Iterable<Change>, byPartition: Boolean, timeout: Duration?): List<NativeChanged> =
-        awaited {
-            val converted = changes.map(Change::toNative)
-            if (byPartition) handle.batchByPartition(converted, changing(timeout)) else handle.batch(converted, changing(timeout))
-        }
+    private suspend fun sendBatch(
+        changes: Iterable<Change>,
+        byPartition: Boolean,
+        timeout: Duration?,
+        expiry: Expiry = expiry(null, null),
+    ): List<NativeChanged> = awaited { handle.batch(changes.map(Change::toNative), expiry, byPartition, changing(timeout)) }
 }

@@ -84,6 +84,30 @@ public class Transaction internal constructor(private val handle: TransactionHan
     public fun put(key: ByteArray, value: String, ttl: Duration? = null, lease: LeaseRef? = null): Unit =
         put(key, written(value), ttl, lease)
 
+    /** Buffers a put, where [keepTtl] makes the key keep its TTL or lease. */
+    public fun put(key: ByteArray, value: ByteArray, keepTtl: Boolean): Unit =
+        native { handle.putWith(key, value, expiry(null, null, keepTtl)) }
+
+    /** The same for text. */
+    public fun put(key: String, value: String, keepTtl: Boolean): Unit = put(written(key), written(value), keepTtl)
+
+    /** The same for text. */
+    public fun put(key: String, value: ByteArray, keepTtl: Boolean): Unit = put(written(key), value, keepTtl)
+
+    /** The same for text. */
+    public fun put(key: ByteArray, value: String, keepTtl: Boolean): Unit = put(key, written(value), keepTtl)
+
+    /**
+     * Reads an integer, buffers its sum with [by] and returns that; see [Client.increment]. The key keeps its TTL or lease
+     * unless [keepTtl] is false.
+     */
+    public suspend fun increment(key: ByteArray, by: Long = 1, ttl: Duration? = null, keepTtl: Boolean? = null): Long =
+        awaited { handle.increment(key, by, ttlOptions(ttl, keepTtl)) }
+
+    /** The same for text. */
+    public suspend fun increment(key: String, by: Long = 1, ttl: Duration? = null, keepTtl: Boolean? = null): Long =
+        increment(written(key), by, ttl, keepTtl)
+
     /** Makes the commit depend on a lock. If that is lost, [Client.transact] throws [DistkvException.Conflict] with no retry. */
     public fun fence(fence: FenceRef): Unit = native { handle.fence(fence.toNative()) }
 

@@ -1,6 +1,7 @@
 package io.distkv
 
 import io.distkv.ffi.Expiry
+import io.distkv.ffi.TtlOptions
 import kotlin.time.Duration
 
 /**
@@ -14,4 +15,7 @@ public class Ttl internal constructor(public val revision: Long, public val rema
     override fun toString(): String = "Ttl(revision=$revision, remaining=$remaining, leased=$leased)"
 }
 
-internal fun expiry(ttl: Duration?, lease: LeaseRef?): Expiry = Expiry(ttl?.milliseconds(), lease?.id?.value)
+internal fun expiry(ttl: Duration?, lease: LeaseRef?, keepTtl: Boolean = false): Expiry =
+    Expiry(ttl?.milliseconds(), lease?.id?.value, keepTtl)
+
+internal fun ttlOptions(ttl: Duration?, keepTtl: Boolean?): TtlOptions = TtlOptions(ttl?.milliseconds(), keepTtl)

@@ -30,6 +30,8 @@ suspend fun transact(client: Client, arguments: Map<String, Any?>): Transacted {
                     "put" -> tx.put(bytes(step[1]), bytes(step[2]))
                     "put_ttl" -> tx.put(bytes(step[1]), bytes(step[2]), ttl = (step[3] as Long).milliseconds)
                     "put_lease" -> tx.put(bytes(step[1]), bytes(step[2]), lease = step[3] as Lease)
+                    "put_keep" -> tx.put(bytes(step[1]), bytes(step[2]), keepTtl = true)
+                    "increment" -> reads.add(increment(tx, step))
                     "fence" -> tx.fence(step[1] as Lock)
                     "delete" -> tx.delete(bytes(step[1]))
                     "interfere" -> if (attempts == 1) client.put(bytes(step[1]), bytes(step[2]))
@@ -43,6 +45,12 @@ suspend fun transact(client: Client, arguments: Map<String, Any?>): Transacted {
         true
     }
     return Transacted(attempts, raised, reads)
+}
+
+private suspend fun increment(tx: Transaction, step: List<*>): Long {
+    val options = (step[3] as Map<*, *>).also { it.allowOnly("ttl_ms", "keep_ttl") }
+    val ttl = (options["ttl_ms"] as Long?)?.milliseconds
+    return tx.increment(bytes(step[1]), step[2] as Long, ttl, options["keep_ttl"] as Boolean?)
 }
 
 private suspend fun scan(tx: Transaction, options: Map<*, *>): List<Any> {
