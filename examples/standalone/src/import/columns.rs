@@ -1,16 +1,19 @@
 //! Selects the key and the value from the rows of TSV and CSV, and handles the header.
 
-use super::Output;
+use super::header::{Row, Titles};
 use super::options::{Column, Options};
+use super::{Output, invalid};
 
 /// The most columns of a row, as in Excel.
 const MAX_COLUMNS: usize = 16_384;
 
 /// The rows in which a header below a title is looked for.
-const TITLE_ROWS: u64 = 10;
+pub const TITLE_ROWS: u64 = 10;
 
-const KEY_WORDS: [&str; 7] = ["key", "keys", "k", "id", "name", "code", "setting"];
+pub const KEY_WORDS: [&str; 7] = ["key", "keys", "k", "id", "name", "code", "setting"];
 const VALUE_WORDS: [&str; 6] = ["value", "values", "val", "v", "data", "content"];
+
+const BELOW_TITLE: &str = "this row is loaded as a pair, but the header above it looks like a title; if it is one, skip it with --skip-rows";
 
 /// The remedies that depend on the format.
 pub struct Hints {
@@ -26,6 +29,10 @@ pub struct Columns<'a> {
     /// The number of columns that may have content.
     width: usize,
     rows: u64,
+    titles: Titles,
+    /// Whether the header consists of words, and whether those are common names of columns.
+    header_has_names: bool,
+    header_is_known: bool,
 }
 
 /// Collects the cells of a row.
@@ -42,10 +49,20 @@ pub fn cells<T>(cells: impl Iterator<Item = T>) -> Result<Vec<T>, String> {
 
 impl<'a> Columns<'a> {
     pub fn new(options: &'a Options, hints: Hints) -> Columns<'a> {
-        Columns { options, hints, key: 0, value: 1, width: 2, rows: 0 }
+        Columns {
+            options,
+            hints,
+            key: 0,
+            value: 1,
+            width: 2,
+            rows: 0,
+            titles: Titles::default(),
+            header_has_names: true,
+            header_is_known: false,
+        }
     }
 
-    /// The key and the value of a row that is not blank; `None` for the header.
+    /// The key and the value of a row that is not blank; `None` for the header and a title.
     ///
     /// # Errors
     /// Why the row does not fit the selected columns.
@@ -55,6 +72,20 @@ impl<'a> Columns<'a> {
         line: u64,
         output: &mut Output<'_>,
     ) -> Result<Option<[&'r str; 2]>, String> {
+        if self.rows == 0 && self.options.has_header() {
+            match self.titles.classify(row, line, self.options) {
+                Ok(Row::Title) => return Ok(None),
+                _ if row.len() < 2 => {}
+                Ok(Row::Header) => self.header_has_names = row.iter().all(|cell| cell.is_empty() || last_word(cell).is_some()),
+                Ok(Row::HeaderBelowTitle) => output.warn("this row is read as the header, and the title above it is skipped; to choose another row, use --skip-rows", line),
+                Ok(Row::Data(width)) => {
+                    output.warn(BELOW_TITLE, line);
+                    self.resolve(&vec![""; width])?;
+                    self.rows = 1;
+                }
+                Err(unclear) => return Err(unclear),
+            }
+        }
         if row.len() < 2 {
             return Err(self.hints.one_column.into());
         }
@@ -62,6 +93,7 @@ impl<'a> Columns<'a> {
         if self.rows == 1 {
             self.resolve(row)?;
             if self.options.has_header() {
+                self.header_is_known = matches!((row.get(self.key), row.get(self.value)), (Some(key), Some(value)) if is_header(key, value));
                 return Ok(None);
             }
         }
@@ -82,8 +114,31 @@ impl<'a> Columns<'a> {
             )),
         };
         let (key, value) = (cell(self.key)?, cell(self.value)?);
+        // A title that contains the delimiter is taken for the header.
+        if self.options.header && !self.header_is_known && self.rows <= TITLE_ROWS {
+            if find(&[key], "key").and(find(&[value], "value")).is_ok() {
+                return Err("this row looks like the header, below a title; skip the title with --skip-rows, or, if this row is data, replace --header with --skip-rows".into());
+            }
+            if self.rows == 2
+                && !self.header_has_names
+                && last_word(key).and(last_word(value)).is_some()
+            {
+                output.warn(BELOW_TITLE, line);
+            }
+        }
         self.warn_of_header(key, value, line, output);
         Ok(Some([key, value]))
+    }
+
+    /// Ends the input.
+    ///
+    /// # Errors
+    /// If all rows were skipped as titles.
+    pub fn finish(&self) -> kvcore::api::Result<()> {
+        match self.titles.unexplained() {
+            Some(line) if self.rows == 0 => Err(invalid(self.hints.one_column, line)),
+            _ => Ok(()),
+        }
     }
 
     /// Finds the selected columns in the first row.
@@ -114,19 +169,13 @@ impl<'a> Columns<'a> {
         if self.rows > TITLE_ROWS {
             return;
         }
-        let is = |cell: &str, words: &[&str]| {
-            last_word(cell).is_some_and(|word| words.contains(&word.as_str()))
-        };
         if self.rows > 1 {
-            if is(key, &KEY_WORDS) && is(value, &VALUE_WORDS) {
+            if is_one_of(key, &KEY_WORDS) && is_one_of(value, &VALUE_WORDS) {
                 output.warn("this row looks like a header, but is loaded as a pair; to skip a title above it, use --skip-rows with --header", line);
             }
         } else if value.is_empty() && (key.starts_with(char::is_uppercase) || key.contains(' ')) {
             output.warn("this row looks like a title, but is loaded as a key with an empty value; to skip it, use --skip-rows", line);
-        } else if (is(key, &KEY_WORDS) && last_word(value).is_some())
-            || (is(value, &VALUE_WORDS) && last_word(key).is_some())
-            || (is(key, &VALUE_WORDS) && is(value, &KEY_WORDS))
-        {
+        } else if is_header(key, value) {
             output.warn(
                 "this row looks like a header, but is loaded as a pair; to skip it, use --header",
                 line,
@@ -165,8 +214,20 @@ fn find(header: &[&str], name: &str) -> Result<usize, String> {
     }
 }
 
+/// Whether two cells look like the names of the key column and the value column.
+pub fn is_header(key: &str, value: &str) -> bool {
+    (is_one_of(key, &KEY_WORDS) && last_word(value).is_some())
+        || (is_one_of(value, &VALUE_WORDS) && last_word(key).is_some())
+        || (is_one_of(key, &VALUE_WORDS) && is_one_of(value, &KEY_WORDS))
+}
+
+/// Whether a cell is a name that ends with one of the words.
+pub fn is_one_of(cell: &str, words: &[&str]) -> bool {
+    last_word(cell).is_some_and(|word| words.contains(&word.as_str()))
+}
+
 /// The last word of a cell that could be the name of a column, in lowercase.
-fn last_word(cell: &str) -> Option<String> {
+pub fn last_word(cell: &str) -> Option<String> {
     let cell = cell.trim_matches([' ', '"', '#']);
     let is_name = cell.len() <= 40 && cell.chars().all(|c| c.is_alphabetic() || " _-".contains(c));
     let word = is_name.then(|| cell.rsplit([' ', '_', '-']).next())??;

@@ -82,7 +82,7 @@ pub fn read(
             output.record(record, line, start + end)?;
         }
     }
-    Ok(())
+    columns.finish()
 }
 
 /// Scores a delimiter by the rows of a sample that it splits into columns. Rows with correct quotes count double.

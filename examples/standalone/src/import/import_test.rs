@@ -208,7 +208,7 @@ fn columns_are_selected_by_number_or_name() {
         let table = "Users\n\nName,Age,ID\nAda,36,user/1\nBö,7,user/2\n".replace(',', delimiter);
         reads("--skip-rows=2 --key-column=id --value-column=Name", &table, &USERS, &[]);
         reads("--skip-rows=2 --header --key-column=3 --value-column=1", &table, &USERS, &[]);
-        refuses("--header", &table, &["--skip-rows", "line=`1`"]);
+        reads("--key-column=id --value-column=Name", &table, &USERS, &["line 3"]);
         refuses("--skip-rows=2 --header", &table, &["3 columns", "--key-column", "line=`4`"]);
         refuses("--skip-rows=2 --key-column=email", &table, &["no column `email`", "line=`3`"]);
         refuses("--skip-rows=3 --value-column=4", &table, &["no column 4", "line=`4`"]);
@@ -232,8 +232,30 @@ fn a_likely_header_is_loaded_with_a_warning() {
     );
     reads("", "User ID,Email\n", &[("User ID", "Email")], &["--header"]);
     reads("", "Sales report,\n,\nx,1\n", &[("Sales report", ""), ("x", "1")], &["like a title"]);
-    reads("--header", "Report,\nkey,value\n", &[("key", "value")], &["--skip-rows"]);
     reads("--header", "key\tvalue\nx\t1\n", &[("x", "1")], &[]);
+}
+
+#[test]
+fn a_title_above_the_header_is_skipped_or_reported() {
+    for delimiter in [",", ";", "\t"] {
+        let table = |top: &str| format!("{top}\nuser/1,Ada\nuser/2,Bö\n").replace(',', delimiter);
+        for title in ["Report", "Report,", "Users by name,\n,", "# Exported: today\n# By: me"] {
+            for header in ["key,value", "User ID,Email"] {
+                reads("--header", table(&format!("{title}\n{header}")), &USERS, &["is skipped"]);
+            }
+            let unclear = table(&format!("{title}\nlogin,person"));
+            assert_eq!(refuses("--header", &unclear, &["title", "--skip-rows"]), 0);
+            reads("--key-column=login", &unclear, &USERS, &["is skipped"]);
+        }
+        assert_eq!(refuses("--header", table("Users, May\nkey,value"), &["title", "line=`2`"]), 0);
+        assert_eq!(refuses("--header", table("Report"), &["title", "line=`2`"]), 0);
+        reads("--header", table("key,"), &USERS, &[]);
+        reads("--header", table(",0"), &USERS, &[]);
+        reads("--header", table("login,"), &USERS, &["looks like a title"]);
+    }
+    for rows in [2, 20] {
+        refuses("--header --format=csv", "a|b\n".repeat(rows), &["only one column"]);
+    }
 }
 
 #[test]

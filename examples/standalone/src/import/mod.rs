@@ -1,8 +1,9 @@
 //! Parses the input of `load` as a stream, in memory that does not depend on its size.
 //!
 //! `encoding` converts the input to UTF-8, `input` buffers it, and `detect` chooses a parser from its first lines.
-//! `tsv` and `csv` split rows, from which `columns` selects the key and the value. `json` reads lines, arrays and
-//! etcd documents, and `exports` decodes the entries of etcd and Consul. The flags are in `options`.
+//! `tsv` and `csv` split rows, from which `columns` selects the key and the value, below the
+//! row that `header` finds. `json` reads lines, arrays and etcd documents, and `exports` decodes the entries of etcd and Consul.
+//! The flags are in `options`.
 //!
 //! Input that can be read in two ways causes an error or a warning that names the line and the flag that decides.
 
@@ -11,6 +12,7 @@ mod csv;
 mod detect;
 mod encoding;
 mod exports;
+mod header;
 mod input;
 mod json;
 mod options;

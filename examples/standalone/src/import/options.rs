@@ -74,9 +74,16 @@ impl Options {
         self.key_column.is_some() || self.value_column.is_some()
     }
 
+    /// The columns that are selected by name.
+    pub(super) fn column_names(&self) -> impl Iterator<Item = &str> {
+        [&self.key_column, &self.value_column].into_iter().filter_map(|column| match column {
+            Some(Column::Name(name)) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
     pub(super) fn has_header(&self) -> bool {
-        let named = |column: &Option<Column>| matches!(column, Some(Column::Name(_)));
-        self.header || named(&self.key_column) || named(&self.value_column)
+        self.header || self.column_names().next().is_some()
     }
 
     /// Whether the flags describe a table, which is neither JSON nor written by `dump`.

@@ -121,7 +121,7 @@ pub fn read(mut input: Input<'_>, options: &Options, output: &mut Output<'_>) ->
     while line.read(&mut input)? {
         parse(&line)?;
     }
-    Ok(())
+    parser.columns.finish()
 }
 
 /// Reads the first line, and further ones as long as a CR or a byte order mark is undecided.
