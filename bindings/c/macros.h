@@ -28,10 +28,10 @@
  *
  * fork(): in the child, an inherited node, client, scan, transaction, lease, lock, watch or future returns
  * DISTKV_FORKED, and freeing it does nothing, because its threads exist only in the parent. The parent is
- * unaffected and keeps its leases and locks. The child can open its own handles. If the parent has ever
- * opened a node on disk, the child cannot open one, and its exit() skips the exit handlers and static
- * destructors that the parent registered. Only fork() is detected, not vfork() or a raw clone(), after which
- * only exec and _exit are allowed anyway.
+ * unaffected and keeps its leases and locks. The child can open its own handles. If the parent had a node
+ * on disk open at the fork, the child cannot open one. If it ever had, the child's exit() skips the exit
+ * handlers and static destructors that the parent registered. Only fork() is detected, not vfork() or a raw
+ * clone(), after which only exec and _exit are allowed anyway.
  *
  * The library installs no signal handlers, never unwinds into the caller (an internal bug returns
  * DISTKV_INTERNAL), and stays loaded after dlclose().

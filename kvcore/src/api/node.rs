@@ -75,7 +75,7 @@ impl Node {
     /// `InvalidArgument` (an option out of range, an address in use, a directory in use, settings that differ
     /// from the cluster's), `WrongCluster` (the directory belongs to another cluster than the members to join),
     /// `Unavailable` (no member to join responded in time), `Forked` (a node on disk in a child of a process
-    /// that had one), `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
+    /// that had one open), `Corruption`, `StorageFull`, `Unsupported`, `Internal`.
     pub fn start(config: NodeConfig) -> Op<Node> {
         Node::start_with(config.into())
     }

@@ -12,22 +12,24 @@
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 use std::ffi::{c_int, c_void};
 use std::sync::Once;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+#[cfg(feature = "rocksdb")]
+use crate::engine::rocks::threads;
 use crate::types::os::NotInherited;
 use crate::types::{Error, Kind, Result};
 
 static WATCHING: Once = Once::new();
 static GENERATION: AtomicU64 = AtomicU64::new(0);
-/// The generation that first opened a file-based engine, plus one; 0 for none.
-static ENGINE: AtomicU64 = AtomicU64::new(0);
+/// Whether this process or an ancestor has opened a file-based engine.
+static ENGINE: AtomicBool = AtomicBool::new(false);
 
 /// Begins to notice forks, once in a process.
 pub(in crate::api) fn watch() {
     WATCHING.call_once(|| {
-        // SAFETY: the handler only touches atomics and descriptors and registers an exit handler, all allowed in the
-        // child of a fork; it is a function of this library, which is never unloaded.
-        let failed = unsafe { libc::pthread_atfork(None, None, Some(in_child)) };
+        // SAFETY: the child's handler only touches atomics and descriptors, unlocks a mutex that its thread holds and
+        // registers an exit handler, all allowed there. The handlers belong to this library, which is never unloaded.
+        let failed = unsafe { libc::pthread_atfork(Some(before), Some(in_parent), Some(in_child)) };
         if failed != 0 {
             tracing::warn!(
                 error = failed,
@@ -40,17 +42,12 @@ pub(in crate::api) fn watch() {
 /// Notes that a file-based engine is opened in this process.
 ///
 /// # Errors
-/// `Forked` if a parent has opened one. RocksDB has one set of background threads, which it believes to be here; what it
-/// leaves to them would never be done.
+/// `Forked` if a parent had one open when it forked.
 pub(in crate::api) fn has_engine() -> Result<()> {
-    let here = generation() + 1;
-    match ENGINE.compare_exchange(0, here, Ordering::AcqRel, Ordering::Acquire) {
-        Err(there) if there != here => Err(Error::new(
-            Kind::Forked,
-            "cannot open a node on disk in a process forked from one that had one; spawn a new process instead, or open the store only after forking (in gunicorn: without --preload, or in post_fork)",
-        )),
-        _ => Ok(()),
-    }
+    ENGINE.store(true, Ordering::Release);
+    #[cfg(feature = "rocksdb")]
+    threads::check()?;
+    Ok(())
 }
 
 /// Identifies the process that created a value, to detect use in a forked child without a system call.
@@ -86,18 +83,30 @@ pub(in crate::api) fn check(made_in: u64) -> Result<()> {
     ))
 }
 
+extern "C" fn before() {
+    #[cfg(feature = "rocksdb")]
+    threads::before_fork();
+}
+
+extern "C" fn in_parent() {
+    #[cfg(feature = "rocksdb")]
+    threads::after_fork(false);
+}
+
 extern "C" fn in_child() {
+    #[cfg(feature = "rocksdb")]
+    threads::after_fork(true);
     GENERATION.fetch_add(1, Ordering::AcqRel);
     release_descriptors();
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    if ENGINE.load(Ordering::Acquire) != 0 {
+    if ENGINE.load(Ordering::Acquire) {
         // SAFETY: `on_exit` takes a function of this shape and hands it the exit status; there is
         // nothing to be done if its table is full.
         unsafe { on_exit(leave, std::ptr::null_mut()) };
     }
 }
 
-/// Points the inherited lock files and listening sockets at `/dev/null`, so that they end with the parent.
+/// Points the inherited lock files and sockets at `/dev/null`, so that they end with the parent.
 fn release_descriptors() {
     for descriptor in NotInherited::take_all() {
         // SAFETY: these calls are allowed in the child of a fork. The descriptor stays open for the value that owns it.

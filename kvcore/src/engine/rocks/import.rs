@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 
 use rocksdb::{ColumnFamily, IngestExternalFileOptions, LiveFile, ReadOptions};
 
-use super::{Database, RocksEngine, backlog, error, handle, options, view};
+use super::{Rocks, RocksEngine, backlog, error, handle, options, view};
 use crate::engine::run::{Inspection, Span, disjoint};
 use crate::engine::{Batch, Content, Engine, Family, Part, Run, erasure};
 use crate::types::{Error, Kind, Result};
@@ -131,7 +131,7 @@ impl Link<'_> {
 fn inspect(place: &Place, ranges: &[Part], links: &[Link<'_>]) -> Result<()> {
     let dir = place.folder.join("inspection");
     let (options, families) = options::of_inspection();
-    let database = Database::open_cf_descriptors(&options, &dir, families)
+    let database = Rocks::open_cf_descriptors(&options, &dir, families)
         .map_err(|error| error::on_open(error, &dir))?;
     let mut spans = Vec::with_capacity(links.len());
     for link in links {
@@ -140,7 +140,7 @@ fn inspect(place: &Place, ranges: &[Part], links: &[Link<'_>]) -> Result<()> {
     disjoint(spans)
 }
 
-fn look(database: &Database, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
+fn look(database: &Rocks, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
     let before = database.live_files().map_err(error::on_inspection)?;
     let second = link.path.with_extension("inspected");
     fs::hard_link(&link.path, &second)?;
@@ -175,7 +175,7 @@ fn look(database: &Database, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
 }
 
 /// Makes a file part of a database, and takes its name away.
-fn ingest(database: &Database, family: &ColumnFamily, path: &Path) -> Result<(), rocksdb::Error> {
+fn ingest(database: &Rocks, family: &ColumnFamily, path: &Path) -> Result<(), rocksdb::Error> {
     let mut options = IngestExternalFileOptions::default();
     options.set_move_files(true);
     database.ingest_external_file_cf_opts(family, &options, vec![path])

@@ -16,7 +16,7 @@
 //!
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
 //! `run_writer` writes such a file pair by pair, on Linux through `spool`.
-//! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only.
+//! [`StoppedEngine`] (`stopped`) opens a stopped node's database read-only. `threads` prepares RocksDB for a fork.
 
 mod backlog;
 mod disk;
@@ -29,11 +29,12 @@ mod run_writer;
 #[cfg(target_os = "linux")]
 mod spool;
 mod stopped;
+pub(crate) mod threads;
 mod view;
 
 use std::fmt;
 use std::io;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -51,6 +52,7 @@ pub use stopped::{Files, StoppedEngine};
 use self::backlog::Backlog;
 use self::error::Failure;
 use self::reclaim::Reclaim;
+use self::threads::InUse;
 use self::view::RocksView;
 use super::{Batch, Content, Engine, Family, Operation, Part, Ranges, Run, RunWriter, Runs, View};
 use crate::types::os::{PinnedPath, create_private_dir};
@@ -58,7 +60,21 @@ use crate::types::{Error, Kind, Result};
 
 /// The column families are made when the database is opened and never change, which is all that
 /// "single threaded" is about: reads and writes are safe from any thread.
-type Database = DBWithThreadMode<SingleThreaded>;
+type Rocks = DBWithThreadMode<SingleThreaded>;
+
+/// An open database. The fields are dropped in this order.
+struct Database {
+    rocks: Rocks,
+    _threads: InUse,
+}
+
+impl Deref for Database {
+    type Target = Rocks;
+
+    fn deref(&self) -> &Rocks {
+        &self.rocks
+    }
+}
 
 /// An engine over one directory, which it holds exclusively until it and its last view are dropped.
 /// Dropping it flushes, and waits for that.
@@ -87,8 +103,9 @@ impl RocksEngine {
     pub fn open(dir: &Path, options: RocksOptions) -> Result<RocksEngine> {
         options.validate()?;
         prepare(dir).map_err(|error| error.with("directory", dir.display()))?;
+        let threads = InUse::new()?;
         let (options, families) = options.build()?;
-        let database = Database::open_cf_descriptors(&options, dir, families)
+        let rocks = Rocks::open_cf_descriptors(&options, dir, families)
             .map_err(|error| error::on_open(error, dir))?;
         import::remove_remains(dir)?;
         let mut writes = WriteOptions::default();
@@ -98,7 +115,7 @@ impl RocksEngine {
         let mut cached = ReadOptions::default();
         cached.set_read_tier(ReadTier::BlockCache);
         Ok(RocksEngine {
-            database: Arc::new(database),
+            database: Arc::new(Database { rocks, _threads: threads }),
             directory: PinnedPath::open(dir)?,
             writes,
             cached,
@@ -359,7 +376,7 @@ impl Engine for RocksEngine {
     }
 }
 
-fn handle(database: &Database, family: Family) -> Result<&ColumnFamily> {
+fn handle(database: &Rocks, family: Family) -> Result<&ColumnFamily> {
     let name = options::name(family);
     database
         .cf_handle(name)

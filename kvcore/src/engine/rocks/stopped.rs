@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rocksdb::ReadOptions;
 
 use super::view::{self, RocksView};
-use super::{Database, error, handle, options};
+use super::{Database, InUse, Rocks, error, handle, options};
 use crate::engine::{Family, View};
 use crate::types::{Error, Kind, Result};
 
@@ -37,10 +37,11 @@ impl StoppedEngine {
             return Err(Error::new(Kind::Corruption, "the data directory has no file CURRENT")
                 .with("directory", dir.display()));
         }
+        let threads = InUse::new()?;
         let (options, families) = options::of_stopped();
-        let database = Database::open_cf_descriptors_read_only(&options, dir, families, false)
+        let rocks = Rocks::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|error| error::on_open(error, dir))?;
-        Ok(StoppedEngine { database: Arc::new(database) })
+        Ok(StoppedEngine { database: Arc::new(Database { rocks, _threads: threads }) })
     }
 
     /// What is stored. The checksum of all that is read is compared.

@@ -15,7 +15,7 @@ use crate::engine::page::Filling;
 use crate::engine::{BULK_BYTES, BULK_ITEMS, Family, Measure, Page, View, background};
 use crate::types::Result;
 
-type Snapshot<'a> = SnapshotWithThreadMode<'a, Database>;
+type Snapshot<'a> = SnapshotWithThreadMode<'a, super::Rocks>;
 
 self_cell! {
     /// A snapshot together with the database that it borrows, so that a view can be passed around
