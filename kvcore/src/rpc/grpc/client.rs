@@ -13,6 +13,7 @@ use tonic::metadata::GRPC_CONTENT_TYPE;
 use super::dns::Names;
 use super::framing::{self, LINK_PATH, lost};
 use super::keepalive::{PING, PING_ANSWER, Pings};
+use super::socket::Socket;
 use super::{HTTP_FRAME, Incoming, Outgoing};
 use crate::rpc::link::activity::Activity;
 use crate::rpc::security::Security;
@@ -44,7 +45,7 @@ pub(in crate::rpc) async fn dial(
             let tcp = connecting.await.map_err(|error| unavailable(&error))?.into_inner();
             let found = tcp.local_addr().and_then(|local| Ok((local, tcp.peer_addr()?)));
             *ends.lock() = Some(found.map_err(|error| unavailable(&error))?);
-            Ok(tcp)
+            Ok(Socket::new(tcp))
         }
     };
     let (stream, remote) = security.connect(address, connect).await?;

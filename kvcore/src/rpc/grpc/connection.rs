@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::connection_limit::Slot;
 use crate::rpc::link::activity::{Active, Activity, Usage};
+use crate::types::os::NotInherited;
 use crate::types::{Owner, Result};
 
 /// How long whoever connects may take until the hello is said.
@@ -109,6 +110,7 @@ impl Doorbell {
 /// A TCP connection that fails when its time is up: no hello, its link gone, or the server stopped.
 /// So neither silence nor garbage nor a half-open connection can stay.
 pub(super) struct Connection {
+    _registration: NotInherited,
     tcp: TcpStream,
     bell: Doorbell,
     patience: BoxFuture<'static, ()>,
@@ -129,6 +131,7 @@ impl Connection {
         let patience = Box::pin(patience(stage.subscribe(), activity.begin(Usage::Call), stop));
         let bell = Doorbell { stage, activity, slot: Arc::new(slot) };
         Connection {
+            _registration: NotInherited::new(&tcp),
             tcp,
             bell,
             patience,

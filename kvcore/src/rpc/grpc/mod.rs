@@ -5,7 +5,7 @@
 //! flow-control windows and `TCP_NODELAY`. They are built on hyper directly, not on tonic's servers
 //! and channels, to control keepalive pings.
 //!
-//! - `client` dials, and `dns` resolves host names.
+//! - `client` dials a `socket`, and `dns` resolves host names.
 //! - `server` accepts; `connection` and `connection_limit` enforce timeouts and limits on
 //!   connections.
 //! - `services` implements the public RPCs, `admission` their admission control, and `status` their
@@ -35,6 +35,7 @@ mod listener;
 mod sending;
 pub(super) mod server;
 mod services;
+mod socket;
 mod status;
 
 pub(super) use connection::Door;

@@ -1,7 +1,7 @@
 //! Small operating system helpers that several layers share. The only part of `types` that does I/O.
 //!
 //! - `files` creates private files, replaces files atomically, and detects a directory that was moved.
-//! - `inheritance` keeps locks and ports out of forked children.
+//! - `inheritance` keeps locks and sockets out of forked children.
 //! - `platform` holds the calls that differ between operating systems.
 //! - `resources` reads the limits on memory and file descriptors.
 //!
