@@ -42,6 +42,28 @@ fn no_locks_remain(cluster: &Cluster) {
 }
 
 #[test]
+fn a_loop_or_a_panic_after_inconsistent_reads_is_retried() {
+    let cluster = Cluster::start(3, 8, true);
+    let client = cluster.node(0).client().unwrap();
+    for value in ["loop", "panic"] {
+        let mut runs = 0;
+        let function = |tx: &Transaction| -> Result<()> {
+            runs += 1;
+            let first = tx.get("a".into()).wait()?;
+            if runs == 1 {
+                client.commit(Vec::new(), vec![set("a", value), set("b", value)], long()).wait()?;
+            }
+            while first != tx.get("b".into()).wait()? {
+                assert_eq!(value, "loop");
+            }
+            Ok(())
+        };
+        client.transact(function, long()).unwrap();
+        assert_eq!(runs, 2);
+    }
+}
+
+#[test]
 fn sixteen_writers_on_ten_keys_and_their_readers_all_make_progress() {
     let cluster = Cluster::start(3, 8, true);
     let by_key = |tx: &Transaction| (0..10).map(|n| tx.get(account(n)).wait().map(number)).sum();

@@ -84,6 +84,21 @@ static void an_exception_after_inconsistent_reads_is_retried(const distkv::clien
     CHECK(*client.transact(read_both, timeout).value() == 1);
 }
 
+static void a_loop_on_inconsistent_reads_is_retried(const distkv::client &client)
+{
+    int runs = 0;
+    const auto body = [&](distkv::transaction &tx) {
+        const int first = balance(tx.get("loop/a").value());
+        if (++runs == 1) {
+            client.increment("loop/a", 1, timeout).value();
+            client.increment("loop/b", 1, timeout).value();
+        }
+        while (first != balance(tx.get("loop/b").value())) {
+        }
+    };
+    CHECK(client.transact(body, timeout).ok() && runs == 2);
+}
+
 static void asynchronous_forms(const distkv::client &client)
 {
     distkv::checks checks;
@@ -111,6 +126,7 @@ try {
     concurrent_transfers_lose_no_update(client);
     an_exception_is_rethrown_and_commits_nothing(client);
     an_exception_after_inconsistent_reads_is_retried(client);
+    a_loop_on_inconsistent_reads_is_retried(client);
     asynchronous_forms(client);
 } catch (const std::exception &error) {
     expect_failed(__FILE__, __LINE__, "exception", error.what());

@@ -1,6 +1,9 @@
 //! Transactions, and the other operations of feature level 3 and on prefixes.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
 use bytes::Bytes;
+use futures::FutureExt;
 
 use crate::api::client::{Changed, Client};
 use crate::api::config::options::{CallOptions, ScanOptions};
@@ -22,7 +25,8 @@ pub struct Transaction {
 
 impl Client {
     /// Runs `function` as a transaction on the calling thread and returns its result. After a conflict the function runs
-    /// again, until the timeout. If it fails, nothing is committed.
+    /// again, until the timeout. If it fails or panics, nothing is committed, and that reaches the caller only if its
+    /// reads were consistent.
     ///
     /// # Errors
     /// The function's error; `WouldDeadlock` inside a callback; as [`begin_transaction`](Client::begin_transaction) and
@@ -35,10 +39,10 @@ impl Client {
         op::may_wait()?;
         let mut transaction = self.begin_transaction(options)?;
         loop {
-            let result = function(&transaction);
-            match transaction.finish(result.is_ok()).wait()? {
+            let result = catch_unwind(AssertUnwindSafe(|| function(&transaction)));
+            match transaction.finish(matches!(result, Ok(Ok(_)))).wait()? {
                 Some(next) => transaction = next,
-                None => return result,
+                None => return result.unwrap_or_else(|panic| resume_unwind(panic)),
             }
         }
     }
@@ -54,10 +58,11 @@ impl Client {
     ) -> Result<T, E> {
         let mut transaction = self.begin_transaction(options)?;
         loop {
-            let result = function(transaction.clone()).await;
-            match transaction.finish(result.is_ok()).await? {
+            let run = async { function(transaction.clone()).await };
+            let result = AssertUnwindSafe(run).catch_unwind().await;
+            match transaction.finish(matches!(result, Ok(Ok(_)))).await? {
                 Some(next) => transaction = next,
-                None => return result,
+                None => return result.unwrap_or_else(|panic| resume_unwind(panic)),
             }
         }
     }
@@ -153,7 +158,7 @@ impl Transaction {
     ///
     /// # Errors
     /// `Closed` after the attempt has ended; `TooLarge` above 10,000 keys or 256 MiB read; as [`Client::get`], but with
-    /// `Unavailable` instead of `Timeout`.
+    /// `Unavailable` instead of `Timeout`; `Conflict` if the attempt keeps repeating reads that are out of date.
     pub fn get(&self, key: Bytes) -> Op<Option<Bytes>> {
         let attempt = self.attempt.clone();
         self.client.start(|_| async move { Ok(attempt.get_many(&[key]).await?.pop().flatten()) })

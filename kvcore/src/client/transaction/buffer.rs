@@ -17,7 +17,7 @@ pub(super) type Read = Option<(Bytes, Revision)>;
 /// An inclusive start and an exclusive end.
 pub(super) type Range = (Bytes, Option<Bytes>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Buffer {
     pub(super) reads: BTreeMap<Bytes, Read>,
     /// Scanned ranges, disjoint. Each key that was present in them is in `reads`.

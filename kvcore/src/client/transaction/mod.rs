@@ -2,6 +2,7 @@
 //!
 //! - `buffer` collects the reads and writes of one attempt.
 //! - `commit` sends them as one request.
+//! - `loops` ends a function that loops on inconsistent reads.
 //!
 //! An attempt takes no locks, so a client that dies leaves none. After a conflict it reserves its keys at their leaders,
 //! which lets large and slow transactions finish among small ones.
@@ -9,6 +10,7 @@
 mod buffer;
 pub(super) mod commit;
 mod increment;
+mod loops;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -66,6 +68,7 @@ pub struct Transaction {
 #[derive(Default)]
 struct State {
     buffer: Buffer,
+    calls: loops::Calls,
     fences: Vec<Fence>,
     /// A write that was refused. The others must not commit without it.
     refused: Option<Error>,
@@ -73,6 +76,14 @@ struct State {
 
 fn ended() -> Error {
     Error::new(Kind::Closed, "the transaction has ended; use it only inside its function")
+}
+
+/// Whether a commit was refused for its contents, which may stem from inconsistent reads.
+fn is_refusal(error: &Error) -> bool {
+    matches!(
+        error.kind(),
+        Kind::InvalidArgument | Kind::TooLarge | Kind::NotFound | Kind::PermissionDenied
+    )
 }
 
 impl Client {
@@ -126,6 +137,7 @@ impl Transaction {
     /// `Closed` after the attempt has ended; `TooLarge`; as [`Client::get`], with `Unavailable` for `Timeout`.
     pub async fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         self.client.limits.check_keys(keys)?;
+        self.before_read().await?;
         let unknown: BTreeSet<Bytes> = self.with(|buffer| {
             Ok(keys.iter().filter(|key| buffer.lookup(key).is_none()).cloned().collect())
         })?;
@@ -160,7 +172,7 @@ impl Transaction {
         self.client.limits.check_range(&query.start, query.end.as_deref())?;
         let limit = query.limit.map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
         let (mut rest, mut found) = ((query.start, query.end), Vec::new());
-        self.with(|_| Ok(()))?;
+        self.before_read().await?;
         while found.len() < limit && rest.1.as_ref().is_none_or(|end| rest.0 < *end) {
             let deleted = self.with(|buffer| Ok(buffer.deleted_in(&rest)))?;
             let wanted = (limit - found.len()).saturating_add(deleted);
@@ -244,6 +256,7 @@ impl Transaction {
         let (mut state, limits) = (self.state.lock(), &self.client.limits);
         let state = state.as_mut().ok_or_else(ended)?;
         (limits.check_key(&key))
+            .and_then(|()| self.before_write(&mut state.calls))
             .and_then(|()| limits.check_value(value.as_deref().unwrap_or_default()))
             .and_then(|()| limits::check_expiry(expiry, value.is_some()))
             .and_then(|()| state.buffer.write(key, value, expiry))
@@ -272,12 +285,20 @@ impl Transaction {
     ) -> impl Future<Output = Result<Option<Transaction>>> + use<> {
         let (state, mut this) = (self.state.lock().take(), self.clone());
         async move {
-            let State { buffer, fences, refused } = state.ok_or_else(ended)?;
+            let State { buffer, calls, fences, refused } = state.ok_or_else(ended)?;
             let (part, took) = (buffer.part(), this.begun.elapsed());
-            let finished = match refused {
-                Some(refused) if commit => this.validate(&buffer, &part).await.and(Err(refused)),
+            let finished = match (calls.conflict, refused) {
+                (Some(conflict), _) => Err(conflict),
+                (_, Some(refused)) if commit => {
+                    this.validate(&buffer, &part).await.and(Err(refused))
+                }
                 _ if commit && !(part.writes.is_empty() && fences.is_empty()) => {
-                    fenced(part.clone(), &fences, |part| this.commit(part)).await
+                    match fenced(part.clone(), &fences, |part| this.commit(part)).await {
+                        Err(error) if is_refusal(&error) => {
+                            this.validate(&buffer, &part).await.and(Err(error))
+                        }
+                        committed => committed,
+                    }
                 }
                 _ => this.validate(&buffer, &part).await,
             };

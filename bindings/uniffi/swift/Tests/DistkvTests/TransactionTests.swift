@@ -29,6 +29,18 @@ final class TransactionTests: XCTestCase {
         try await test(node.client())
     }
 
+    func testALoopOnInconsistentReadsIsRetried() async throws {
+        try await withClient { db in
+            let value = try await db.transact(timeout: .seconds(60)) { tx -> Int in
+                let first = try await tx.get("a")
+                if first == nil { try await db.putMany([("a", "1"), ("b", "1")]) }
+                while try await tx.get("b") != first {}
+                return try number(first)
+            }
+            XCTAssertEqual(value, 1)
+        }
+    }
+
     func testConcurrentTransfersLoseNoUpdate() async throws {
         try await withClient { db in
             let accounts = (0..<4).map { "bank/\($0)" }

@@ -29,6 +29,21 @@ class TransactionTest {
     private fun ByteArray?.number(): Int = checkNotNull(this).decodeToString().toInt()
 
     @Test
+    fun `a loop or an Error after inconsistent reads is retried`(): Unit = runBlocking {
+        for (way in listOf("loop", "error")) {
+            var runs = 0
+            db.transact(60.seconds) { tx ->
+                val first = tx.get("torn/a")
+                if (++runs == 1) db.putMany(listOf("torn/a" to way, "torn/b" to way))
+                while (!first.contentEquals(tx.get("torn/b"))) {
+                    if (way == "error") throw StackOverflowError()
+                }
+            }
+            assertEquals(2, runs)
+        }
+    }
+
+    @Test
     fun `concurrent transfers lose no update`(): Unit = runBlocking {
         db.putMany(List(4) { "bank/$it" to "100" })
         List(4) { worker ->
