@@ -14,7 +14,7 @@ import distkv
 
 TIMEOUT = 30
 
-# Each worker imports this module. Do not use --preload: a client does not survive a fork.
+# Each worker imports this module. With --preload only the master does, and the workers reconnect.
 db = distkv.open(os.environ.get("DATA_DIR", "web-data"), shared=True)
 sys.stderr.write(f"worker {os.getpid()} opened the store\n")
 

@@ -85,7 +85,7 @@ class ClosedError(Error):
 
 
 class ForkedError(Error):
-    """The node or client was opened before a fork and used in the child."""
+    """A forked child used something that works only in its parent, such as a node, lock, lease or watch."""
 
 
 class WouldDeadlockError(Error):

@@ -61,7 +61,7 @@ impl Bridges {
     /// The bridge to the loop that runs on this thread.
     fn running(&self, py: Python<'_>) -> PyResult<Arc<Bridge>> {
         let running = running_loop(py)?;
-        let known = self.0.lock().clone();
+        let known = self.0.lock().clone().filter(|bridge| !bridge.sender.is_inherited());
         if let Some(bridge) = known.filter(|bridge| bridge.event_loop.is(&running)) {
             return Ok(bridge);
         }

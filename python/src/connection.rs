@@ -40,6 +40,10 @@ impl Resource for Connection {
     const NAME: &'static str = "client";
     const STOPS_NODE: bool = true;
 
+    fn after_fork(&self) -> Option<Result<Connection>> {
+        Some(self.client.after_fork().map(Connection::remote))
+    }
+
     fn close(&self) -> Result<()> {
         self.client.close();
         match &self.node {

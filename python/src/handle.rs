@@ -23,6 +23,11 @@ pub trait Resource: Clone + Send + Sync + 'static {
 
     /// Closes it; may block.
     fn close(&self) -> Result<()>;
+
+    /// Its replacement in a forked child, if its kind has one. Runs with the GIL, so it must not wait for the network.
+    fn after_fork(&self) -> Option<Result<Self>> {
+        None
+    }
 }
 
 /// The place of a resource until it is closed.
@@ -34,6 +39,8 @@ pub struct Handle<R: Resource> {
     /// What somebody is closing.
     closing: Mutex<Option<R>>,
     process: Process,
+    /// The forked child in which the resource was last replaced.
+    replaced_in: Mutex<Option<Process>>,
     source: Mutex<Option<Source>>,
 }
 
@@ -44,6 +51,7 @@ impl<R: Resource> Handle<R> {
             open: Mutex::new(Some(resource)),
             closing: Mutex::new(None),
             process: Process::current(),
+            replaced_in: Mutex::new(None),
             source: Mutex::new(R::LOGS.then(Source::new)),
         });
         let weak: Weak<dyn Close> = Arc::downgrade(&(handle.clone() as Arc<dyn Close>));
@@ -145,7 +153,21 @@ impl<R: Resource> Handle<R> {
     }
 
     fn inherited(&self) -> bool {
-        !self.process.is_current()
+        !self.process.is_current() && !self.replaced_in.lock().is_some_and(Process::is_current)
+    }
+
+    /// Replaces an inherited resource, if its kind allows that.
+    #[cold]
+    fn replace_inherited(&self, py: Python<'_>) -> PyResult<()> {
+        // No Python code runs until the handle is updated, so only one thread replaces it.
+        let replacement = self.open.lock().as_ref().map_or(Some(Err(closed::<R>())), R::after_fork);
+        let Some(replacement) = replacement else { return Ok(()) };
+        let replacement = raise(py, replacement)?;
+        std::mem::forget(self.open.lock().replace(replacement));
+        *self.replaced_in.lock() = Some(Process::current());
+        let source = logs::start(py)?;
+        *self.source.lock() = self.is_open().then_some(source);
+        Ok(())
     }
 }
 
@@ -192,7 +214,13 @@ pub fn close_all(py: Python<'_>) -> PyResult<()> {
     })
 }
 
-/// The resource of a handle, or the exception.
+/// The resource of a handle, or the exception. In a forked child, this is where a client reconnects.
 pub fn get<R: Resource>(py: Python<'_>, handle: &Handle<R>) -> PyResult<R> {
-    handle.get().map_err(|error| exception(py, &error))
+    handle.get().or_else(|error| {
+        if error.kind() != Kind::Forked {
+            return Err(exception(py, &error));
+        }
+        handle.replace_inherited(py)?;
+        raise(py, handle.get())
+    })
 }

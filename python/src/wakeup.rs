@@ -5,13 +5,14 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use kvcore::api::{Error, Result};
+use kvcore::api::{Error, Process, Result};
 use parking_lot::Mutex;
 
 /// The sending end, for any thread.
 pub struct Sender<T> {
     socket: UnixStream,
     queue: Mutex<Vec<T>>,
+    process: Process,
 }
 
 /// The event loop's end.
@@ -21,8 +22,16 @@ pub struct Receiver<T> {
 }
 
 impl<T> Sender<T> {
+    /// Whether this is a forked child's copy, which does nothing: the socket is the parent's, and the queue may be locked.
+    pub fn is_inherited(&self) -> bool {
+        !self.process.is_current()
+    }
+
     /// Queues an item, and wakes the loop unless a wakeup is pending.
     pub fn send(&self, item: T) {
+        if self.is_inherited() {
+            return;
+        }
         let mut queue = self.queue.lock();
         let first = queue.is_empty();
         queue.push(item);
@@ -43,7 +52,11 @@ impl<T> Receiver<T> {
         let (sending, socket) = pair().map_err(|error| {
             Error::internal("cannot create the event loop's wakeup sockets").because(error)
         })?;
-        let sender = Arc::new(Sender { socket: sending, queue: Mutex::default() });
+        let sender = Arc::new(Sender {
+            socket: sending,
+            queue: Mutex::default(),
+            process: Process::current(),
+        });
         Ok(Receiver { socket, sender })
     }
 
@@ -58,6 +71,9 @@ impl<T> Receiver<T> {
 
     /// Takes all queued items. There may be none.
     pub fn take(&self) -> Vec<T> {
+        if self.sender.is_inherited() {
+            return Vec::new();
+        }
         // Reading comes first, so that the wakeup for a later item is not consumed.
         drop((&self.socket).read(&mut [0; 64]));
         std::mem::take(&mut *self.sender.queue.lock())

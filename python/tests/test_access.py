@@ -126,3 +126,16 @@ def test_asyncio_open_refuses_another_os_user(run: Run, tmp_path: Path) -> None:
             return succeeded(run(READ_AS_USER, (await db.status()).address, NOBODY))
 
     assert asyncio.run(main()) == "PermissionDenied"
+
+
+def test_a_forked_child_reconnects_with_the_same_credentials(run: Run, certs: Path, address: str) -> None:
+    program = """
+        import os, sys, warnings, distkv
+        warnings.simplefilter("ignore")  # about forking a process with threads
+        root = distkv.connect(sys.argv[1], tls_dir=sys.argv[2], timeout=30)
+        by_token = distkv.connect(sys.argv[1], tls_ca=sys.argv[2] + "/ca.crt", token=root.create_token("root"))
+        if os.fork():
+            os.wait()
+        print(root.increment("n"), by_token.increment("n", timeout=30))
+    """
+    assert succeeded(run(program, address, str(certs / "root"))).split() == ["1", "2", "3", "4"]

@@ -13,7 +13,7 @@ warnings.filterwarnings("ignore", "This process .* is multi-threaded", Deprecati
 """
 
 # As gunicorn and its like do with --preload: the application is imported, and has used the store, before the workers are
-# forked; each worker then makes a client of its own, on its first request.
+# forked; each worker reconnects on its first request.
 PREFORK = QUIET + """
 import contextlib, os, signal, socket, sys, threading
 import distkv
@@ -30,16 +30,11 @@ for _ in range(8):
 listener = socket.create_server(("127.0.0.1", 0))
 
 def work():
-    own = None
     while True:
         connection, _ = listener.accept()
         with connection, connection.makefile("rw") as request:
-            try:
-                parent.get("by")
-            except distkv.ForkedError:
-                own = own or distkv.connect(node.address)
-            own.update("requests", lambda value: str(int(value or 0) + 1))
-            request.write(f"{os.getpid()} {own['by'].decode()}\\n")
+            parent.update("requests", lambda value: str(int(value or 0) + 1))
+            request.write(f"{os.getpid()} {parent['by'].decode()}\\n")
 
 workers = []
 for _ in range(3):

@@ -121,8 +121,13 @@ int main(void)
     EXPECT(DISTKV_OK, distkv_node_address(node, &address));
     distkv_future *future = distkv_client_put_async(client, other, key, NULL);
 
+    distkv_client *thin = NULL;
+    EXPECT(DISTKV_OK, distkv_client_open(address, NULL, &thin));
+
     pid_t pid = fork();
     if (pid == 0) {
+        EXPECT(DISTKV_FORKED, distkv_client_put(thin, key, key, NULL, NULL));
+        distkv_client_free(thin);
         child(node, client, scan, future, address);
     }
     int status = -1;
@@ -139,6 +144,8 @@ int main(void)
     distkv_scan_free(scan);
     EXPECT(DISTKV_OK, distkv_future_get_revision(future, NULL));
     distkv_future_free(future);
+
+    use(thin);
 
     bool existed = false;
     EXPECT(DISTKV_OK, distkv_client_delete(client, key, NULL, &existed));

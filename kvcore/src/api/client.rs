@@ -18,7 +18,8 @@ use super::execution::runtime::{Runtime, enter};
 use super::participant::Participant;
 use super::process::fork;
 use super::process::system;
-use crate::client::{self, Found, Grouping, Router, Way};
+use super::reconnect::{Origin, Target};
+use crate::client::{self, Found, Grouping, Router, RouterSeed, Way};
 use crate::rpc::{Certificates, Identity, Peer, Pool, Security};
 use crate::types::config::Credentials;
 use crate::types::expiry::Expiry;
@@ -82,6 +83,7 @@ struct Inner {
     node_closed: Option<watch::Receiver<bool>>,
     handle: Handle,
     pool: Option<Pool>,
+    origin: Option<Box<Origin>>,
     generation: u64,
     /// Keeps the threads of thin clients going until the client is closed; a node's client runs on
     /// those of the node.
@@ -130,7 +132,7 @@ impl Client {
         Op::spawn(&runtime.handle().clone(), async move {
             let security = Security {
                 tls: Certificates::load(&credentials.tls, None).await?,
-                token: credentials.token.map(|token| token.trim().into()),
+                token: credentials.token.as_ref().map(|token| token.trim().into()),
                 ..Security::default()
             };
             let pool = Pool::with_security(
@@ -148,7 +150,7 @@ impl Client {
                     return Err(error);
                 }
             };
-            Ok(Client::routed(pool, router, options, runtime, None))
+            Ok(Client::routed(pool, router, Target::Cluster(credentials), options, runtime, None))
         })
     }
 
@@ -156,10 +158,12 @@ impl Client {
     pub(super) fn routed(
         pool: Pool,
         router: Router,
+        target: Target,
         options: ClientOptions,
         runtime: Arc<Runtime>,
         participant: Option<Participant>,
     ) -> Client {
+        let origin = Origin { target, options: options.clone(), routes: RouterSeed::of(&router) };
         Client(Arc::new(Inner {
             client: client::Client::new(Way::Routed(router), options.limits, system::seam()),
             timeout: options.timeout,
@@ -167,6 +171,7 @@ impl Client {
             node_closed: None,
             handle: runtime.handle().clone(),
             pool: Some(pool),
+            origin: Some(Box::new(origin)),
             generation: fork::generation(),
             runtime: Mutex::new(Some(runtime)),
             participant: Mutex::new(participant),
@@ -189,6 +194,7 @@ impl Client {
             node_closed: Some(node_closed),
             handle,
             pool: None,
+            origin: None,
             generation: fork::generation(),
             runtime: Mutex::new(None),
             participant: Mutex::new(None),
@@ -403,6 +409,10 @@ impl Client {
     /// The runtime that calls run on.
     pub(super) fn runtime(&self) -> &Handle {
         &self.0.handle
+    }
+
+    pub(super) fn origin(&self) -> Option<&Origin> {
+        self.0.origin.as_deref()
     }
 
     pub(super) fn is_forked(&self) -> bool {

@@ -11,6 +11,7 @@
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
 //! `node` and `client` are the handles. `shared` and `participant` open one directory from several processes.
+//! `reconnect` replaces a client in a forked child.
 //!
 //! - `kv`, `coordination` and `admin` add operations.
 //! - `config` defines options.
@@ -26,6 +27,7 @@ mod kv;
 mod node;
 mod participant;
 mod process;
+mod reconnect;
 mod shared;
 
 #[cfg(feature = "rocksdb")]

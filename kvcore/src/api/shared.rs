@@ -17,6 +17,7 @@ use super::execution::runtime::{Runtime, keep_pipes_quiet};
 use super::node::{Node, prepare};
 use super::participant::Participant;
 use super::process::system;
+use super::reconnect::Target;
 use crate::client::Router;
 use crate::node::{SharedFile, SharedHost};
 use crate::rpc::{Certificates, Identity, Pool, Security};
@@ -153,11 +154,12 @@ impl Client {
             Err(error) => return Op::ready(Err(error)),
         };
         let (handle, limits) = (runtime.handle().clone(), options.limits.clone());
+        let target = Target::SharedStore(Box::new(options.clone()));
         Op::spawn_settled(&handle, Box::pin(connect(options, hosts)), move |connected| {
             match connected {
                 Ok((pool, router)) => {
                     let options = ClientOptions { limits, ..ClientOptions::default() };
-                    Ok(Client::routed(pool, router, options, runtime, Some(participant)))
+                    Ok(Client::routed(pool, router, target, options, runtime, Some(participant)))
                 }
                 Err(error) => {
                     participant.stop();
@@ -216,19 +218,30 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
         return Err(failure.into_iter().fold(error, Error::because));
     };
     let (pool, router) = connected?;
-    let following = router.clone();
-    // It ends with the participant's thread.
-    tokio::spawn(async move {
-        while hosts.changed().await.is_ok() {
-            match &*hosts.borrow_and_update() {
-                Some(Ok(host)) => following.redirect(host.node, &host.address),
-                Some(Err(cause)) => following.set_outage(
-                    Error::new(Kind::Unavailable, "this process cannot take over the shared store")
-                        .because(cause.again()),
-                ),
-                None => {}
-            }
-        }
-    });
+    tokio::spawn(follow(router.clone(), hosts, Vec::new()));
     Ok((pool, router))
+}
+
+/// Makes a forked child a participant of its parent's store. Call it inside a runtime.
+pub(super) fn rejoin(options: &NodeOptions, router: &Router) -> Result<Participant> {
+    let (participant, hosts) = start_participant(options.clone())?;
+    tokio::spawn(follow(router.clone(), hosts, router.endpoints()));
+    Ok(participant)
+}
+
+/// Redirects the router to each new host, until the participant's thread ends. A redirect closes the link, so it is
+/// skipped if the first host is at an address that is `known`.
+async fn follow(router: Router, mut hosts: Hosts, mut known: Vec<String>) {
+    while hosts.changed().await.is_ok() {
+        match &*hosts.borrow_and_update() {
+            Some(Ok(host)) if known.contains(&host.address) => {}
+            Some(Ok(host)) => router.redirect(host.node, &host.address),
+            Some(Err(cause)) => router.set_outage(
+                Error::new(Kind::Unavailable, "this process cannot take over the shared store")
+                    .because(cause.again()),
+            ),
+            None => {}
+        }
+        known.clear();
+    }
 }

@@ -32,6 +32,7 @@ pub use kv::multi_key::Grouping;
 pub use kv::scan::{Pair, Query, Scan, behind, key_range};
 pub use operations::{Attempt, Client, revision};
 pub use routing::router::Router;
+pub(crate) use routing::router::RouterSeed;
 pub use routing::way::Way;
 pub use transaction::Transaction;
 pub(crate) use watch::WatchLimits;

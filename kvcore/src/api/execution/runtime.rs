@@ -51,14 +51,15 @@ impl Runtime {
     /// The one runtime that thin clients share: made with the first, gone with the last. It is no
     /// global that lives for ever, because such a one shows up in leak reports and hangs after fork.
     pub(in crate::api) fn shared() -> Result<Arc<Runtime>> {
-        static SHARED: Mutex<(u64, Weak<Runtime>)> = Mutex::new((0, Weak::new()));
+        // By fork generation: a child must not wait for a lock that a thread of its parent held.
+        static SHARED: [Mutex<(u64, Weak<Runtime>)>; 8] =
+            [const { Mutex::new((0, Weak::new())) }; 8];
         fork::watch();
-        // A fork in the middle of another thread's visit here would leave the lock held in the child
-        // for ever: an error is better than that.
-        let mut shared = SHARED.try_lock_for(PATIENCE).ok_or_else(|| {
+        let generation = fork::generation();
+        let slot = SHARED.get(generation as usize % SHARED.len());
+        let mut shared = slot.and_then(|slot| slot.try_lock_for(PATIENCE)).ok_or_else(|| {
             Error::new(Kind::Forked, "the process was forked while a client was being opened")
         })?;
-        let generation = fork::generation();
         // What the parent left has no threads here.
         if shared.0 == generation
             && let Some(runtime) = shared.1.upgrade()

@@ -4,6 +4,8 @@
 //! a wrong result. The table is refreshed after a failure, when a response carries a newer
 //! epoch, when a link is lost, and periodically.
 
+mod seed;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -15,6 +17,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::seed::RouterSeed;
 use super::layout::KnownLayout;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Peer, Pool, convert};
@@ -73,12 +76,8 @@ struct Picture {
 }
 
 impl Router {
-    /// Finds the cluster through any of the endpoints.
-    ///
-    /// # Errors
-    /// `Unavailable` if none answers in time, with the last reason; `WrongCluster` if they belong to different clusters.
-    pub async fn connect(pool: Pool, endpoints: Vec<String>, timeout: Duration) -> Result<Router> {
-        let inner = Inner {
+    fn new(pool: Pool, endpoints: Vec<String>) -> Router {
+        Router(Arc::new(Inner {
             pool,
             endpoints: RwLock::new(endpoints),
             picture: RwLock::default(),
@@ -87,8 +86,15 @@ impl Router {
             foreign: RwLock::default(),
             refreshing: AtomicBool::new(false),
             turn: AtomicUsize::new(0),
-        };
-        let router = Router(Arc::new(inner));
+        }))
+    }
+
+    /// Finds the cluster through any of the endpoints.
+    ///
+    /// # Errors
+    /// `Unavailable` if none answers in time, with the last reason; `WrongCluster` if they belong to different clusters.
+    pub async fn connect(pool: Pool, endpoints: Vec<String>, timeout: Duration) -> Result<Router> {
+        let router = Router::new(pool, endpoints);
         let found = crate::client::retry::until(timeout, 0, |left| {
             let router = router.clone();
             async move { router.discover(left).await }
@@ -159,6 +165,11 @@ impl Router {
     /// The cluster that was found.
     pub fn cluster(&self) -> ClusterId {
         self.0.picture.read().cluster
+    }
+
+    /// The addresses that are dialled besides those of the members.
+    pub(crate) fn endpoints(&self) -> Vec<String> {
+        self.0.endpoints.read().clone()
     }
 
     /// The partitions.

@@ -71,22 +71,29 @@ impl Certificates {
         if !config.is_enabled() {
             return Ok(None);
         }
-        let (config, host) = (config.clone(), address.map(server_name).transpose()?);
-        let loaded = tokio::task::spawn_blocking(move || {
-            let files = Files::of(config, host)?;
-            let loaded = files.parse(files.read()?)?;
-            let check_own_chain = loaded.verifier.identify(&loaded.chain).is_ok();
-            let current = watch::Sender::new(Arc::new(loaded));
-            Ok(Some(Arc::new(Certificates {
-                files,
-                current,
-                check_own_chain,
-                reload_failed: AtomicBool::new(false),
-            })))
-        });
-        loaded.await.map_err(|error| {
-            Error::internal("loading the TLS files was interrupted").because(error)
-        })?
+        let (config, address) = (config.clone(), address.map(str::to_owned));
+        let loaded =
+            tokio::task::spawn_blocking(move || Certificates::read(config, address.as_deref()));
+        loaded
+            .await
+            .map_err(|error| {
+                Error::internal("loading the TLS files was interrupted").because(error)
+            })?
+            .map(Some)
+    }
+
+    /// The blocking form of [`load`](Certificates::load), for a configuration that enables TLS.
+    pub(crate) fn read(config: TlsConfig, address: Option<&str>) -> Result<Arc<Certificates>> {
+        let files = Files::of(config, address.map(server_name).transpose()?)?;
+        let loaded = files.parse(files.read()?)?;
+        let check_own_chain = loaded.verifier.identify(&loaded.chain).is_ok();
+        let current = watch::Sender::new(Arc::new(loaded));
+        Ok(Arc::new(Certificates {
+            files,
+            current,
+            check_own_chain,
+            reload_failed: AtomicBool::new(false),
+        }))
     }
 
     /// When the own chain and the first of the trusted CAs expire, in seconds since 1970.

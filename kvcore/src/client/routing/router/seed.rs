@@ -1,0 +1,44 @@
+//! Starts a forked child's routing table from its parent's.
+
+use std::sync::Arc;
+
+use super::{Picture, Router, follow_members};
+use crate::rpc::Pool;
+use crate::types::{ClusterId, Result};
+
+/// A connected router, with copies of the essentials in case a fork leaves it locked.
+pub(crate) struct RouterSeed {
+    router: Router,
+    pub(crate) cluster: ClusterId,
+    roots: u16,
+    endpoints: Vec<String>,
+}
+
+impl RouterSeed {
+    pub(crate) fn of(router: &Router) -> RouterSeed {
+        RouterSeed {
+            router: router.clone(),
+            cluster: router.cluster(),
+            roots: router.0.layout.get().map_or(0, |layout| layout.roots()),
+            endpoints: router.endpoints(),
+        }
+    }
+
+    /// A router for the same cluster, which connects in the background. Call it inside a runtime.
+    pub(crate) fn start(&self, pool: &Pool) -> Result<Router> {
+        // The original endpoints may all have been replaced since the parent connected.
+        let parent = &self.router.0;
+        let members = parent.picture.try_read().map(|it| it.members.clone()).unwrap_or_default();
+        let endpoints = parent.endpoints.try_read().as_deref().unwrap_or(&self.endpoints).clone();
+        for (node, address) in &members {
+            pool.set_address(*node, address);
+        }
+        let router = Router::new(pool.clone(), endpoints);
+        router.0.layout.set_roots(self.roots);
+        *router.0.picture.write() =
+            Picture { cluster: self.cluster, members, ..Picture::default() };
+        pool.spawn(follow_members(Arc::downgrade(&router.0), pool.linked()))?;
+        router.refresh();
+        Ok(router)
+    }
+}
