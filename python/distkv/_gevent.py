@@ -3,7 +3,7 @@
 import sys
 from typing import Any
 
-from . import _native
+from . import _eventlet, _native
 
 _READ = 1  # gevent's event mask for a readable descriptor
 
@@ -48,7 +48,7 @@ class Waiters:
             self.wakeups.resume()
 
 
-def current() -> Waiters | None:
+def current() -> Waiters | _eventlet.Waiters | None:
     """Returns the waiters of this thread's hub, or None if a call has to block the thread.
 
     A thread without a hub has no other greenlets to run, and a callback in the hub cannot switch.
@@ -58,7 +58,9 @@ def current() -> Waiters | None:
     # gevent has no public way to find a hub without creating one.
     find_hub = getattr(sys.modules.get("gevent._hub_local"), "get_hub_if_exists", None)
     hub = find_hub() if find_hub else None
-    if hub is None or hub.dead or hub.loop is None or sys.modules["greenlet"].getcurrent() is hub:
+    if hub is None:
+        return _eventlet.current()
+    if hub.dead or hub.loop is None or sys.modules["greenlet"].getcurrent() is hub:
         return None
     waiters: Waiters | None = getattr(hub, "_distkv_waiters", None)
     if waiters is None or waiters.wakeups.inherited:
@@ -77,4 +79,4 @@ def sleep(seconds: float) -> bool:
 def stop() -> None:
     """Leaves waiting greenlets suspended at exit, as gevent does. They would only report that their client closed."""
     global _exiting
-    _exiting = True
+    _exiting = _eventlet.exiting = True

@@ -36,8 +36,9 @@ def _is_wanted(logger: logging.Logger, level: int, message: str) -> bool:
 
 class _Forwarder:
     def __init__(self) -> None:
-        self._wake = threading.Event()
-        self._ended = threading.Event()
+        # Released to wake the thread. An Event allocates a lock per wait, which later monkey patching would make green.
+        self._wake = _thread.allocate_lock()
+        self._ended = False
         self._abandoned = False
         self._logger: logging.Logger | None = None
         self.overdue = False
@@ -48,9 +49,8 @@ class _Forwarder:
             if wanted := [record for record in records if _is_wanted(*record)]:
                 self._deliver_on_a_thread(wanted)
             if not taken:
-                self._wake.wait(_POLL_SECONDS)
-                self._wake.clear()
-        self._ended.set()
+                self._wake.acquire(timeout=_POLL_SECONDS)
+        self._ended = True
 
     def _deliver_on_a_thread(self, records: list[_Record]) -> None:
         delivered = threading.Event()
@@ -76,9 +76,12 @@ class _Forwarder:
         """Waits, with a deadline, for the thread to deliver the queued records and end. Returns whether it has."""
         deadline = time.monotonic() + _FLUSH_SECONDS
         while still_needed():
-            self._wake.set()
-            # Without monkey patching, waiting for the event would block other greenlets.
-            if self._ended.wait(0 if _gevent.sleep(0.002) else 0.01):
+            with contextlib.suppress(RuntimeError):  # it is already released
+                self._wake.release()
+            # Without monkey patching, `time.sleep` would block other greenlets.
+            if not _gevent.sleep(0.002):
+                time.sleep(0.001)
+            if self._ended:
                 return True
             if time.monotonic() > deadline:
                 self.overdue = True

@@ -1,4 +1,5 @@
-//! Waits by switching to gevent's hub, so that the thread's other greenlets run. `distkv._gevent` is the Python half.
+//! Waits by switching to the hub of gevent or eventlet, so that the thread's other greenlets run. `distkv._gevent` and
+//! `distkv._eventlet` are the Python half.
 //!
 //! The switch happens beneath Rust frames, and greenlets resume in any order. That is sound under these rules:
 //!
@@ -21,15 +22,18 @@ use pyo3::types::PyDict;
 use crate::errors::{exception, guard, raise};
 use crate::wakeup::Receiver;
 
-/// Whether the program has imported gevent. This lookup is all that other programs pay.
+/// Whether the program has imported gevent or eventlet. Programs without greenlets pay one lookup.
 pub fn is_imported(py: Python<'_>) -> PyResult<bool> {
     static MODULES: PyOnceLock<Py<PyDict>> = PyOnceLock::new();
-    MODULES.import(py, "sys", "modules")?.contains(intern!(py, "gevent"))
+    let modules = MODULES.import(py, "sys", "modules")?;
+    Ok(modules.contains(intern!(py, "greenlet"))?
+        && (modules.contains(intern!(py, "gevent"))?
+            || modules.contains(intern!(py, "eventlet"))?))
 }
 
 /// The hub of the calling thread.
 pub struct Hub<'py> {
-    /// A `distkv._gevent.Waiters`.
+    /// The `Waiters` of either module.
     waiters: Bound<'py, PyAny>,
     wakeups: Bound<'py, Wakeups>,
 }
@@ -72,7 +76,7 @@ impl<'py> Hub<'py> {
         !self.wakeups.get().process.is_current()
     }
 
-    /// A new `gevent.hub.Waiter`, and a function with which any thread wakes it.
+    /// A new waiter, and a function with which any thread wakes it.
     fn waiter(&self) -> PyResult<(Bound<'py, PyAny>, impl FnOnce() + Send + use<>)> {
         let waiter = self.waiters.call_method0(intern!(self.waiters.py(), "new_waiter"))?;
         let (sender, sent) = (self.wakeups.get().receiver.sender(), waiter.clone().unbind());
