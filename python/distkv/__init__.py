@@ -19,6 +19,7 @@ import importlib
 from types import ModuleType
 
 from . import _client_mapping, _deferred, _gevent, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
+from ._by_key import ByKey
 from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._errors import (
@@ -112,6 +113,7 @@ __all__ = [
     "UpgradeStatus",
     "UserInfo",
     # END GENERATED
+    "ByKey",
     "CancelledError",
     "Check",
     "Client",

@@ -12,6 +12,7 @@ from typing_extensions import Buffer
 
 from ._aio_coordination import Lease as _AsyncLease
 from ._aio_coordination import Lock as _AsyncLock
+from ._by_key import ByKey
 from ._coordination import Fence, Ttl
 from ._entry import Entry
 from ._reports import (
@@ -441,7 +442,7 @@ class Client(MutableMapping[bytes, bytes]):
         prefer: _Prefer = "leader",
         by_partition: bool = False,
         timeout: Duration | None = None,
-    ) -> dict[bytes, bytes | None]:
+    ) -> ByKey[bytes | None]:
         """The values of many keys, of any iterable, in one call: a dict from each key, as bytes, in the order
         asked, to its value, or None if it is absent. The keys of one root partition are read at one moment, up
         to 4 MiB; with `by_partition`, only those of one current partition (see `batch`). 10,000 keys and 256 MiB
@@ -463,7 +464,7 @@ class Client(MutableMapping[bytes, bytes]):
         keep_ttl: bool = False,
         by_partition: bool = False,
         timeout: Duration | None = None,
-    ) -> dict[bytes, int]:
+    ) -> ByKey[int]:
         """Sets the values of many keys, of a mapping or an iterable of pairs, in one call: a dict from each key,
         as bytes, to its new revision. Atomicity, `by_partition` and the limits are as for `batch`. `ttl`, `lease`
         and `keep_ttl` are as for `put`, and apply to every key.
@@ -1105,7 +1106,7 @@ class Transaction:
     """
     def get(self, key: _Bytes) -> bytes | None:
         """Returns the value of a key, or None if it is absent."""
-    def get_many(self, keys: Iterable[_Bytes]) -> dict[bytes, bytes | None]:
+    def get_many(self, keys: Iterable[_Bytes]) -> ByKey[bytes | None]:
         """Returns a dict from each key, as bytes and in the order given, to its value or None."""
     @overload
     def scan(

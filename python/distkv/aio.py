@@ -45,6 +45,7 @@ from ._aio_mapping import MappingMethods as _MappingMethods
 from ._aio_scan import Scan
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
+from ._by_key import ByKey
 from ._entry import Entry
 from ._reports import Status
 from ._settings import ClientSettings as _ClientSettings
@@ -174,12 +175,12 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         prefer: _Prefer = "leader",
         by_partition: bool = False,
         timeout: Duration | None = None,
-    ) -> dict[bytes, bytes | None]:
+    ) -> ByKey[bytes | None]:
         """The values of many keys in one call, by key."""
         got = self._client.get_many(
             keys, consistency=consistency, prefer=prefer, by_partition=by_partition, timeout=timeout
         )
-        return cast(dict[bytes, bytes | None], await got)
+        return cast("ByKey[bytes | None]", await got)
 
     async def put_many(
         self,
@@ -190,12 +191,12 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         keep_ttl: bool = False,
         by_partition: bool = False,
         timeout: Duration | None = None,
-    ) -> dict[bytes, int]:
+    ) -> ByKey[int]:
         """Sets the values of many keys in one call; their new revisions, by key."""
         put = self._client.put_many(
             mapping_or_pairs, ttl=ttl, lease=lease, keep_ttl=keep_ttl, by_partition=by_partition, timeout=timeout
         )
-        return cast(dict[bytes, int], await put)
+        return cast("ByKey[int]", await put)
 
     async def batch(
         self, changes: Iterable[_Change], *, by_partition: bool = False, timeout: Duration | None = None

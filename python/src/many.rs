@@ -5,6 +5,7 @@ use pyo3::IntoPyObjectExt;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
+use pyo3::sync::PyOnceLock;
 use pyo3::types::{PyBytes, PyDict, PyList, PyMapping, PyString, PyTuple};
 
 use crate::errors::exception;
@@ -159,6 +160,12 @@ impl Failures {
     }
 }
 
+/// An empty `distkv.ByKey`.
+pub fn new_by_key(py: Python<'_>) -> PyResult<Bound<'_, PyDict>> {
+    static BY_KEY: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+    Ok(BY_KEY.import(py, "distkv._by_key", "ByKey")?.call0()?.cast_into()?)
+}
+
 /// What became of each key, by key, in their order.
 ///
 /// # Errors
@@ -171,7 +178,7 @@ pub fn by_key<'py, T>(
 ) -> PyResult<Bound<'py, PyDict>> {
     let mut failures = Failures::default();
     let shown = failures.sort_out(py, answers, show)?;
-    let by_key = PyDict::new(py);
+    let by_key = new_by_key(py)?;
     for (key, answer) in keys.iter().zip(shown) {
         by_key.set_item(PyBytes::new(py, key), answer)?;
     }
