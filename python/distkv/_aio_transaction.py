@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import sys
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
+from ._by_key import ByKey
 from ._deferred import reject_deferred
+from ._interrupted import interrupted
 from ._native import Check
 from ._types import Duration
 
@@ -30,9 +33,9 @@ class Transaction:
         """Returns the value of a key, or None if it is absent."""
         return cast(bytes | None, await self._attempt.get(key))
 
-    async def get_many(self, keys: Iterable[_Bytes]) -> dict[bytes, bytes | None]:
+    async def get_many(self, keys: Iterable[_Bytes]) -> ByKey[bytes | None]:
         """Returns a dict from each key, as bytes and in the order given, to its value or None."""
-        return cast(dict[bytes, bytes | None], await self._attempt.get_many(keys))
+        return cast("ByKey[bytes | None]", await self._attempt.get_many(keys))
 
     @overload
     async def scan(
@@ -116,20 +119,21 @@ class TransactionMethods:
         attempt = self._client._begin(function, timeout)
         task = asyncio.current_task()
         cancellations = task.cancelling() if task else 0
+        outer = sys.exception()
         while True:
             try:
                 result = function(Transaction(attempt))
                 if inspect.isawaitable(result):
                     result = await result
-            except Exception:
+                reject_deferred(result)
+            except BaseException as error:
                 # Clean-up code may have replaced the CancelledError. A retry would ignore the cancellation.
-                if task and task.cancelling() > cancellations:
+                if (task and task.cancelling() > cancellations) or interrupted(error, outer):
                     raise
                 retry = await attempt._abort()
                 if retry is None:
                     raise
             else:
-                reject_deferred(result)
                 # Delivers a cancellation that was requested since the function last suspended.
                 await asyncio.sleep(0)
                 retry = await attempt._commit()

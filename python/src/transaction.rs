@@ -8,7 +8,7 @@ use kvcore::api::{self, Op, Result, ScanOptions};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyDict};
+use pyo3::types::PyBytes;
 
 use crate::client::{Client, number, object};
 use crate::errors::{guard, raise};
@@ -100,7 +100,7 @@ impl Transaction {
                 py,
                 move |attempt| attempt.get_many(asked),
                 move |py, values| {
-                    let by_key = PyDict::new(py);
+                    let by_key = many::new_by_key(py)?;
                     for (key, value) in keys.iter().zip(values) {
                         let value = value.map(|value| PyBytes::new(py, &value));
                         by_key.set_item(PyBytes::new(py, key), value)?;
@@ -341,9 +341,12 @@ fn run<'py>(
     static REJECT_DEFERRED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     static INTERRUPTED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
     let py = function.py();
-    match function.call1((attempt,)) {
+    let returned = function.call1((attempt,)).and_then(|result| {
+        REJECT_DEFERRED.import(py, "distkv._deferred", "reject_deferred")?.call1((&result,))?;
+        Ok(result)
+    });
+    match returned {
         Ok(result) => {
-            REJECT_DEFERRED.import(py, "distkv._deferred", "reject_deferred")?.call1((&result,))?;
             // Ctrl-C may have arrived while the function ran native code.
             py.check_signals()?;
             let next = attempt.get()._commit(py)?;
@@ -352,7 +355,10 @@ fn run<'py>(
         Err(failure)
             if !INTERRUPTED
                 .import(py, "distkv._interrupted", "interrupted")?
-                .call1((failure.value(py),))?
+                .call1((
+                    failure.clone_ref(py).into_value(py),
+                    py.import("sys")?.call_method0("exception")?,
+                ))?
                 .is_truthy()? =>
         {
             match attempt.get()._abort(py) {
@@ -364,7 +370,7 @@ fn run<'py>(
                 }
             }
         }
-        // KeyboardInterrupt and SystemExit must neither wait for the network nor cause a retry.
+        // A signal or a cancellation must neither wait for the network nor cause a retry.
         Err(interrupt) => Err(interrupt),
     }
 }

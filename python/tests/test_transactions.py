@@ -61,7 +61,7 @@ def test_endless_conflicts_end_at_the_timeout(db: distkv.Client, own: bytes) -> 
     assert own + b"lost" not in db
 
 
-@pytest.mark.parametrize("interrupt", [KeyboardInterrupt, SystemExit])
+@pytest.mark.parametrize("interrupt", [KeyboardInterrupt, asyncio.CancelledError])
 def test_an_interrupt_is_never_retried(db: distkv.Client, own: bytes, interrupt: type[BaseException]) -> None:
     def function(tx: distkv.Transaction) -> None:
         tx.get(own)
