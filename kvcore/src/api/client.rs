@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::config::input;
 use super::config::options::{CallOptions, ClientOptions};
-use super::execution::op::Op;
+use super::execution::op::{Op, may_wait};
 use super::execution::runtime::{Runtime, enter};
 use super::participant::Participant;
 use super::process::fork;
@@ -313,7 +313,7 @@ impl Client {
     /// Closes the client: calls in flight fail with `Cancelled`, later ones with `Closed`. Idempotent. Other
     /// clients and the in-process node are unaffected. Blocks briefly while connections close, and while the node
     /// of a shared store stops if this client hosts it. In a callback or an asynchronous task it does not block, and
-    /// both end in the background.
+    /// both end in the background. Its locks are released first, for up to a second; its leases expire.
     pub fn close(&self) {
         self.0.close();
     }
@@ -435,25 +435,31 @@ impl Inner {
         if fork::check(self.generation).is_err() || self.closed.send_replace(true) {
             return;
         }
-        if let Some(releases) = self.client.releases().filter(|_| Handle::try_current().is_err()) {
+        let (client, pool, handle) = (self.client.clone(), self.pool.clone(), self.handle.clone());
+        let (runtime, participant) = (self.runtime.lock().take(), self.participant.lock().take());
+        let disconnect = move || {
+            client.close();
+            if let Some(pool) = pool {
+                let done = Op::spawn(&handle, async move {
+                    pool.close().await;
+                    Ok(())
+                });
+                // Inside the runtime or a callback nobody may wait; the links end by themselves then.
+                if Handle::try_current().is_err() {
+                    drop(done.wait());
+                }
+            }
+            participant.into_iter().for_each(Participant::stop);
+            // On this thread rather than on one of its own: its threads are gone when this returns.
+            drop(runtime);
+        };
+        if let Some(releases) = self.client.release_locks() {
+            if Handle::try_current().is_ok() || may_wait().is_err() {
+                return drop(Op::signal(&self.handle, releases.map(|()| disconnect()).boxed()));
+            }
             drop(Op::signal(&self.handle, releases.boxed()).wait());
         }
-        self.client.close();
-        let runtime = self.runtime.lock().take();
-        if let Some(pool) = self.pool.clone() {
-            let done = Op::spawn(&self.handle, async move {
-                pool.close().await;
-                Ok(())
-            });
-            // Inside the runtime or a callback nobody may wait; the links end by themselves then.
-            if Handle::try_current().is_err() {
-                drop(done.wait());
-            }
-        }
-        let participant = self.participant.lock().take();
-        participant.into_iter().for_each(Participant::stop);
-        // On this thread rather than on one of its own: its threads are gone when this returns.
-        drop(runtime);
+        disconnect();
     }
 }
 

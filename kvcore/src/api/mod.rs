@@ -35,8 +35,8 @@ pub use client::{Changed, Client, Entry};
 pub use config::input::{parse_duration, resolve_path};
 pub use config::options::{CallOptions, ClientOptions, Prefer, ScanOptions};
 pub use config::settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
-pub use coordination::lease::Lease;
-pub use coordination::lock::Lock;
+pub use coordination::lease::{Lease, LeaseOptions};
+pub use coordination::lock::{Lock, LockOptions};
 pub use coordination::watch::{Watch, WatchOptions};
 pub use execution::op::{Op, may_wait};
 pub use kv::scan::{Pair, Scan};
@@ -50,6 +50,8 @@ pub use crate::backup::{
     BackupInfo, BackupOptions, Destination, OnProgress, Progress, RestoreOptions, Source,
 };
 pub use crate::client::Event;
+#[doc(hidden)]
+pub use crate::client::Misuse;
 #[cfg(feature = "rocksdb")]
 pub use crate::node::{
     DoubtfulTransaction, Inspection, LogFiles, Salvage, SalvageReport, SalvagedGroup, StateFiles,

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::operations::Client;
@@ -18,8 +20,10 @@ pub(super) struct Background {
     /// `None` once closed.
     tasks: Mutex<Option<JoinSet<()>>>,
     pub(super) hub: Hub,
-    /// Each lease or lock that was dropped holds a clone until it is released.
-    pub(super) releasing: Arc<()>,
+    /// Each task that may have something to release holds a clone.
+    releasing: Arc<()>,
+    /// Tells those tasks to finish.
+    pub(super) closing: watch::Sender<bool>,
 }
 
 impl Default for Background {
@@ -28,6 +32,7 @@ impl Default for Background {
             tasks: Mutex::new(Some(JoinSet::new())),
             hub: Hub::default(),
             releasing: Arc::default(),
+            closing: watch::Sender::new(false),
         }
     }
 }
@@ -41,6 +46,12 @@ impl Background {
         }
     }
 
+    /// Starts a task that closing the client briefly waits for.
+    pub(super) fn spawn_releasing(&self, task: BoxFuture<'static, ()>) {
+        let releasing = self.releasing.clone();
+        self.spawn(task.map(move |()| drop(releasing)).boxed());
+    }
+
     pub(super) fn close(&self) {
         let tasks = self.tasks.lock().take();
         drop(tasks);
@@ -48,8 +59,9 @@ impl Background {
 }
 
 impl Client {
-    /// If dropped leases or locks are being released, a future that waits briefly for that.
-    pub fn releases(&self) -> Option<impl Future<Output = ()> + use<>> {
+    /// Stops all renewal and starts to release the locks. The future, if any, waits briefly for all pending releases.
+    pub fn release_locks(&self) -> Option<impl Future<Output = ()> + use<>> {
+        self.background.closing.send_replace(true);
         let background = self.background.clone();
         let pending = move || Arc::strong_count(&background.releasing) > 1;
         let any = pending();

@@ -8,6 +8,7 @@
 //! - `transaction` collects reads and writes for one commit.
 //! - `coordination` has TTLs, leases and locks, and `recovery` backup and restore.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
+//! - `misuse` warns about calls that are valid but usually a mistake.
 //!
 //! Invariant: once an attempt may have been applied, the outcome stays unknown until the partition
 //! itself reports it.
@@ -16,6 +17,7 @@ mod background;
 mod batching;
 mod coordination;
 mod kv;
+mod misuse;
 mod operations;
 mod recovery;
 mod retry;
@@ -26,10 +28,11 @@ mod watch;
 
 pub use batching::read_batcher::ReadResult;
 pub use batching::waiter::{Sending, Waiter};
-pub use coordination::renewal::Holder;
+pub use coordination::renewal::{Holder, Renewal};
 pub use kv::get::Found;
 pub use kv::multi_key::Grouping;
 pub use kv::scan::{Pair, Query, Scan, behind, key_range};
+pub use misuse::Misuse;
 pub use operations::{Attempt, Client, revision};
 pub use routing::router::Router;
 pub use routing::way::Way;

@@ -258,7 +258,7 @@ fn a_cancelled_waiter_does_not_keep_the_lock() {
     waiter.cancel();
     assert_eq!(waiter.wait().unwrap_err().kind(), Kind::Cancelled);
     lock.release().wait().unwrap();
-    client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap();
+    drop(client.lock("name".into(), HOUR, Some(TIMEOUT)).wait().unwrap());
     cluster.close();
 }
 
@@ -267,7 +267,7 @@ fn a_lock_that_is_dropped_with_its_client_is_released() {
     let cluster = Cluster::start(1, 1, false);
     let name = || Bytes::from("name");
     drop(thin(&cluster).lock(name(), HOUR, None).wait().unwrap());
-    cluster.client(0).lock(name(), HOUR, Some(TIMEOUT)).wait().unwrap();
+    drop(cluster.client(0).lock(name(), HOUR, Some(TIMEOUT)).wait().unwrap());
     cluster.close();
 }
 

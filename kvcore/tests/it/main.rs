@@ -14,6 +14,7 @@ mod errors;
 mod expiry;
 mod full;
 mod lifecycle;
+mod locks;
 mod many;
 mod metrics;
 mod nodes;

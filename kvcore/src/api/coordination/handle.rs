@@ -8,7 +8,7 @@ use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
 use crate::client::Holder;
-use crate::types::{Error, Result};
+use crate::types::{Error, Kind, Result};
 
 /// A value with the client that it came from.
 pub(in crate::api) struct Handle<T> {
@@ -53,6 +53,22 @@ impl Handle<Holder> {
         match self.opened() {
             Ok(holder) => self.client.signal(holder.lost().boxed()),
             Err(_) => Op::ready(Ok(())),
+        }
+    }
+
+    /// Fails with this message unless the block that starts is the first.
+    pub(in crate::api) fn enter(&self, reused: &str) -> Result<()> {
+        match self.get().is_none_or(Holder::enter) {
+            true => Ok(()),
+            false => Err(Error::new(Kind::InvalidArgument, reused)),
+        }
+    }
+
+    pub(in crate::api) fn renew(&self) -> Op<()> {
+        let timeout = self.client.timeout(&CallOptions::default());
+        match self.opened() {
+            Ok(holder) => self.client.start(|_| holder.renew(timeout)),
+            Err(error) => Op::ready(Err(error)),
         }
     }
 

@@ -7,14 +7,26 @@ use super::handle::Handle;
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::Holder;
+use crate::client::{Holder, Renewal};
+use crate::types::Result;
 use crate::types::expiry::LeaseId;
 
-/// A lease that is renewed in the background. When it ends, the keys that were put under it are deleted.
+/// The options of [`Client::lease_with`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct LeaseOptions {
+    /// Only [`Lease::renew`] renews it, so a holder that hangs loses it.
+    pub manual_renewal: bool,
+    /// The timeout of creating it. Default: the client's.
+    pub timeout: Option<Duration>,
+}
+
+/// A lease, by default renewed in the background. When it ends, the keys that were put under it are deleted.
 ///
 /// Cheap to clone and usable from any thread. Dropping the last clone revokes it in the background. If its client is closed
 /// first, it expires after its TTL.
 #[derive(Clone)]
+#[must_use = "dropping a lease revokes it"]
 pub struct Lease {
     id: LeaseId,
     ttl: Duration,
@@ -28,9 +40,19 @@ impl Client {
     /// `InvalidArgument` for a TTL below 100 ms or above 100 years; `TooLarge` if there are too many leases; `Unsupported`
     /// below feature level 4; otherwise as [`put`](Client::put).
     pub fn lease(&self, ttl: Duration, options: CallOptions) -> Op<Lease> {
-        let (owner, timeout) = (self.clone(), self.timeout(&options));
+        self.lease_with(ttl, LeaseOptions { timeout: options.timeout, ..LeaseOptions::default() })
+    }
+
+    /// As [`lease`](Client::lease), with options.
+    ///
+    /// # Errors
+    /// As [`lease`](Client::lease).
+    pub fn lease_with(&self, ttl: Duration, options: LeaseOptions) -> Op<Lease> {
+        let timeout =
+            self.timeout(&CallOptions { timeout: options.timeout, ..CallOptions::default() });
+        let (owner, renewal) = (self.clone(), Renewal::manual_if(options.manual_renewal));
         self.start(move |client| async move {
-            let (id, holder) = client.lease(ttl, timeout).await?;
+            let (id, holder) = client.lease(ttl, renewal, timeout).await?;
             Ok(Lease { id, ttl, handle: Handle::new(owner, holder) })
         })
     }
@@ -67,10 +89,29 @@ impl Lease {
         self.handle.lost()
     }
 
+    /// Restarts its TTL.
+    ///
+    /// # Errors
+    /// `NotFound` if it [may have ended](Lease::is_lost); otherwise as [`Client::put`].
+    pub fn renew(&self) -> Op<()> {
+        self.handle.renew()
+    }
+
+    /// For bindings: marks the start of a block that revokes it at its end.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if it was revoked, or another block has started.
+    #[doc(hidden)]
+    pub fn enter(&self) -> Result<()> {
+        self.handle.enter(
+            "this lease was revoked or already used in a block; create a new lease for each block",
+        )
+    }
+
     /// Ends it, and completes when its keys are gone. Idempotent.
     ///
     /// # Errors
-    /// As [`Client::revoke_lease`]. It is no longer renewed in any case.
+    /// As [`Client::revoke_lease`]. If it fails or is cancelled, it continues in the background.
     pub fn revoke(&self) -> Op<()> {
         self.handle.release(drop)
     }

@@ -8,20 +8,32 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::handle::Handle;
+use super::holder_record;
 use super::watch::{Watch, WatchOptions};
 use crate::api::client::{Client, Entry};
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::{self, Holder};
+use crate::client::{self, Holder, Misuse, Renewal};
 use crate::types::expiry::{ELECTIONS, Fence, LOCKS, lock_key};
-use crate::types::{Kind, Result, Revision};
+use crate::types::{Error, Kind, Result, Revision};
 
-/// A lock or a leadership that is renewed in the background. It is not reentrant.
+/// The options of a lock or a campaign.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct LockOptions {
+    /// Up to 256 bytes that describe the holder to callers whose wait times out. Not for elections.
+    pub label: Option<String>,
+    /// Only [`Lock::renew`] renews it, so a holder that hangs loses it.
+    pub manual_renewal: bool,
+}
+
+/// A lock or a leadership, by default renewed in the background. It is not reentrant.
 ///
 /// A holder that is paused can lose it without noticing, so writes that depend on it should carry its
 /// [`fence`](Lock::fence). Cheap to clone and usable from any thread. Dropping the last clone releases it in the background.
-/// If its client is closed first, it expires after its TTL.
+/// Closing its client releases it too.
 #[derive(Clone)]
+#[must_use = "dropping a lock releases it"]
 pub struct Lock {
     fence: Fence,
     handle: Arc<Handle<Holder>>,
@@ -34,7 +46,32 @@ impl Client {
     /// `Conflict` if the lock is still held then; `InvalidArgument` for an empty name, or a TTL below 100 ms or above 100
     /// years; `Unsupported` below feature level 4; otherwise as [`put`](Client::put).
     pub fn lock(&self, name: Bytes, ttl: Duration, wait: Option<Duration>) -> Op<Lock> {
-        self.start(|client| self.acquire(client, lock_key(LOCKS, &name), Bytes::new(), ttl, wait))
+        self.lock_with(name, ttl, wait, LockOptions::default())
+    }
+
+    /// As [`lock`](Client::lock), with options.
+    ///
+    /// # Errors
+    /// As [`lock`](Client::lock); `TooLarge` for a label above 256 bytes.
+    pub fn lock_with(
+        &self,
+        name: Bytes,
+        ttl: Duration,
+        wait: Option<Duration>,
+        options: LockOptions,
+    ) -> Op<Lock> {
+        self.start(|client| {
+            let acquire = self.acquire(client.clone(), name.clone(), None, ttl, wait, options);
+            async move {
+                match acquire.await {
+                    Err(error) if error.kind() == Kind::Conflict => {
+                        Err(holder_record::name_holder(&client, lock_key(LOCKS, &name)?, error)
+                            .await)
+                    }
+                    acquired => acquired,
+                }
+            }
+        })
     }
 
     /// Acquires the lock unless it is held.
@@ -42,16 +79,26 @@ impl Client {
     /// # Errors
     /// As [`lock`](Client::lock), except for `Conflict`.
     pub fn try_lock(&self, name: Bytes, ttl: Duration) -> Op<Option<Lock>> {
+        self.try_lock_with(name, ttl, LockOptions::default())
+    }
+
+    /// As [`try_lock`](Client::try_lock), with options.
+    ///
+    /// # Errors
+    /// As [`lock_with`](Client::lock_with), except for `Conflict`.
+    pub fn try_lock_with(
+        &self,
+        name: Bytes,
+        ttl: Duration,
+        options: LockOptions,
+    ) -> Op<Option<Lock>> {
         self.start(|client| {
-            let acquire = self.acquire(
-                client,
-                lock_key(LOCKS, &name),
-                Bytes::new(),
-                ttl,
-                Some(Duration::ZERO),
-            );
+            let acquire = self.acquire(client, name, None, ttl, Some(Duration::ZERO), options);
             acquire.map(|acquired| match acquired {
-                Err(error) if error.kind() == Kind::Conflict => Ok(None),
+                Err(error) if error.kind() == Kind::Conflict => {
+                    Misuse::note_failed_try_lock();
+                    Ok(None)
+                }
                 acquired => acquired.map(Some),
             })
         })
@@ -68,7 +115,22 @@ impl Client {
         ttl: Duration,
         wait: Option<Duration>,
     ) -> Op<Lock> {
-        self.start(|client| self.acquire(client, lock_key(ELECTIONS, &name), value, ttl, wait))
+        self.campaign_with(name, value, ttl, wait, LockOptions::default())
+    }
+
+    /// As [`campaign`](Client::campaign), with options.
+    ///
+    /// # Errors
+    /// As [`lock`](Client::lock); `InvalidArgument` for a label.
+    pub fn campaign_with(
+        &self,
+        name: Bytes,
+        value: Bytes,
+        ttl: Duration,
+        wait: Option<Duration>,
+        options: LockOptions,
+    ) -> Op<Lock> {
+        self.start(|client| self.acquire(client, name, Some(value), ttl, wait, options))
     }
 
     /// The value of an election's leader, with its token as the revision; `None` if there is no leader.
@@ -95,17 +157,53 @@ impl Client {
         }
     }
 
+    /// As [`delete_prefix`](Client::delete_prefix), but leaves the keys of locks and elections.
+    ///
+    /// # Errors
+    /// As [`delete_prefix`](Client::delete_prefix).
+    pub fn delete_prefix_keeping_locks(
+        &self,
+        prefix: Bytes,
+        allow_all: bool,
+        options: CallOptions,
+    ) -> Op<u64> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            options.unconditional()?;
+            client.delete_prefix(prefix, allow_all, true, timeout).await
+        })
+    }
+
+    /// Acquires a lock, or with a value the leadership of an election.
     fn acquire(
         &self,
         client: client::Client,
-        key: Result<Bytes>,
-        value: Bytes,
+        name: Bytes,
+        value: Option<Bytes>,
         ttl: Duration,
         wait: Option<Duration>,
+        options: LockOptions,
     ) -> BoxFuture<'static, Result<Lock>> {
         let (owner, timeout) = (self.clone(), self.timeout(&CallOptions::default()));
         async move {
-            let (fence, holder) = client.lock(key?, value, ttl, wait, timeout).await?;
+            let value_is_optional = value.is_none() && options.label.is_none();
+            let (key, value) = match (value, options.label) {
+                (None, label) => (lock_key(LOCKS, &name)?, holder_record::encode(label)?),
+                (Some(value), None) => (lock_key(ELECTIONS, &name)?, value),
+                (Some(_), Some(_)) => {
+                    let message = "an election has no label; describe the candidate in its value";
+                    return Err(Error::new(Kind::InvalidArgument, message));
+                }
+            };
+            let renewal = Renewal::manual_if(options.manual_renewal);
+            let lock = |value| client.lock(key.clone(), value, ttl, renewal, wait, timeout).boxed();
+            let (fence, holder) = match lock(value).await {
+                // The limit on values may be set below the size of the holder's record.
+                Err(error) if error.kind() == Kind::TooLarge && value_is_optional => {
+                    lock(Bytes::new()).await?
+                }
+                acquired => acquired?,
+            };
             Ok(Lock { fence, handle: Handle::new(owner, holder) })
         }
         .boxed()
@@ -134,10 +232,30 @@ impl Lock {
         self.handle.lost()
     }
 
+    /// Restarts its TTL.
+    ///
+    /// # Errors
+    /// `Conflict` if it [may be lost](Lock::is_lost); otherwise as [`Client::put`].
+    pub fn renew(&self) -> Op<()> {
+        self.handle.renew()
+    }
+
+    /// For bindings: marks the start of a block that releases it at its end.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if it was released, or another block has started.
+    #[doc(hidden)]
+    pub fn enter(&self) -> Result<()> {
+        self.handle.enter(
+            "this lock object is one acquisition, and was released or already used in a block; acquire the lock again for \
+             each block, or use Mutex in Python and withLock in Kotlin",
+        )
+    }
+
     /// Releases it, and returns whether it was still held. Idempotent.
     ///
     /// # Errors
-    /// As [`Client::delete`]. It is no longer renewed in any case.
+    /// As [`Client::delete`]. If it fails or is cancelled, it continues in the background.
     pub fn release(&self) -> Op<bool> {
         self.handle.release(|held| held)
     }

@@ -3,9 +3,11 @@
 //! - `expiry` writes with TTLs, leases and fences.
 //! - `lease`, `lock` and `watch` are the long-lived handles.
 //! - `handle` is the state that those have in common.
+//! - `holder_record` says who holds a lock.
 
 mod expiry;
 mod handle;
+mod holder_record;
 pub(super) mod lease;
 pub(super) mod lock;
 pub(super) mod watch;

@@ -128,7 +128,7 @@ impl Client {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             options.unconditional()?;
-            client.delete_prefix(prefix, allow_all, timeout).await
+            client.delete_prefix(prefix, allow_all, false, timeout).await
         })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::renewal::{Holder, Renewed};
+use super::renewal::{Holder, Renewal, Renewed};
 use crate::client::operations::{Client, unexpected};
 use crate::client::transaction::commit::nothing_applied;
 use crate::rpc::convert;
@@ -13,19 +13,24 @@ use crate::types::expiry::{LeaseId, check_renewed_ttl};
 use crate::types::{Freshness, Kind, Result};
 
 impl Client {
-    /// Creates a lease that is renewed in the background.
+    /// Creates a lease with a handle for its holder.
     ///
     /// # Errors
     /// As [`grant_lease`](Client::grant_lease).
-    pub async fn lease(&self, ttl: Duration, timeout: Duration) -> Result<(LeaseId, Holder)> {
+    pub async fn lease(
+        &self,
+        ttl: Duration,
+        renewal: Renewal,
+        timeout: Duration,
+    ) -> Result<(LeaseId, Holder)> {
         let mut sent = self.seam.clock.monotonic();
         let lease = self.grant_lease(ttl, timeout).await?;
         let now = self.seam.clock.monotonic();
-        if now.saturating_sub(sent) > ttl / 2 {
+        if renewal.is_due_at_start(ttl, now.saturating_sub(sent)) {
             self.renew_lease(lease, timeout).await?;
             sent = now;
         }
-        Ok((lease, Holder::start(self, Renewed::Lease(lease), ttl, sent)))
+        Ok((lease, Holder::start(self, Renewed::Lease(lease), ttl, renewal, sent)))
     }
 
     /// Creates a lease that the caller renews.

@@ -4,7 +4,8 @@
 //! up once that deadline has passed. A lease is renewed for as long as the cluster has it, so that its keys survive a
 //! failover that takes longer than its TTL.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -13,14 +14,16 @@ use tokio::sync::watch;
 
 use crate::client::operations::Client;
 use crate::types::expiry::{Fence, LeaseId};
-use crate::types::{Kind, Result};
+use crate::types::{Error, Kind, Result};
 
 /// The share of a TTL that the holder relies on. The rest allows for clock drift.
 const RELIABLE: f64 = 0.99;
 /// The pause after a failed renewal.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The longest that one renewal, or a release in the background, takes.
+/// The longest that one renewal in the background takes.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The longest that a release in the background is retried.
+const LONGEST_RELEASE: Duration = Duration::from_secs(60);
 /// Timers stop while the machine is suspended, so none waits longer than this before it looks at the clock.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
@@ -30,11 +33,41 @@ pub(in crate::client) enum Renewed {
     Lock(Fence),
 }
 
+/// Who renews it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Renewal {
+    /// A background task.
+    Automatic,
+    /// The holder.
+    Manual,
+}
+
+impl Renewal {
+    /// The value of a `manual_renewal` option.
+    pub fn manual_if(manual: bool) -> Renewal {
+        if manual { Renewal::Manual } else { Renewal::Automatic }
+    }
+
+    /// Whether acquiring took so long that it must be renewed first. A manual holder counts on nearly the whole TTL.
+    pub(super) fn is_due_at_start(self, ttl: Duration, age: Duration) -> bool {
+        age > if self == Renewal::Manual { ttl / 10 } else { ttl / 2 }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Held,
+    /// A call of the holder is releasing it.
+    Releasing,
+    /// The background task has to release it.
+    Abandoned,
+    Ended,
+}
+
 /// The holder's handle. Dropping it releases what it holds, in the background.
 pub struct Holder {
     shared: Arc<Shared>,
-    /// Set to true when the holder takes care of the release itself.
-    ended: watch::Sender<bool>,
+    entered: AtomicBool,
 }
 
 struct Shared {
@@ -44,15 +77,21 @@ struct Shared {
     /// When the last confirmed request was sent, on the clock that counts during suspend.
     confirmed: Mutex<Duration>,
     lost: watch::Sender<bool>,
-    /// Set when the holder is dropped. It lasts as long as the release.
-    releasing: OnceLock<Arc<()>>,
+    stage: watch::Sender<Stage>,
 }
 
 impl Drop for Holder {
     fn drop(&mut self) {
-        if !*self.ended.borrow() {
-            self.shared.releasing.get_or_init(|| self.shared.client.background.releasing.clone());
-        }
+        self.shared.advance(Stage::Held, Stage::Abandoned);
+    }
+}
+
+/// Leaves a release that fails or is cancelled to the background task.
+struct Releasing(Arc<Shared>);
+
+impl Drop for Releasing {
+    fn drop(&mut self) {
+        self.0.advance(Stage::Releasing, Stage::Abandoned);
     }
 }
 
@@ -66,6 +105,47 @@ impl Drop for Renewing {
 }
 
 impl Shared {
+    fn advance(&self, from: Stage, to: Stage) {
+        self.stage.send_if_modified(|stage| {
+            let applies = *stage == from;
+            if applies {
+                *stage = to;
+            }
+            applies
+        });
+    }
+
+    fn is_lock(&self) -> bool {
+        matches!(self.what, Renewed::Lock(_))
+    }
+
+    /// Renews it once. False if it is gone.
+    async fn renew_once(&self, timeout: Duration) -> Result<bool> {
+        let sent = self.client.seam.clock.monotonic();
+        let renewed = match &self.what {
+            Renewed::Lease(lease) => self.client.renew_lease(*lease, timeout).await.map(drop),
+            Renewed::Lock(Fence { key, token }) => self
+                .client
+                .set_ttl(key.clone(), Some(self.ttl), Some(*token), timeout)
+                .await
+                .map(drop),
+        };
+        match renewed {
+            Ok(()) => {
+                // A gap between two confirmations counts as a loss even if nobody has asked during it.
+                self.remaining();
+                let mut confirmed = self.confirmed.lock();
+                *confirmed = sent.max(*confirmed);
+                Ok(true)
+            }
+            Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Conflict) => {
+                self.lost.send_replace(true);
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     fn age(&self) -> Duration {
         self.client.seam.clock.monotonic().saturating_sub(*self.confirmed.lock())
     }
@@ -87,23 +167,13 @@ impl Shared {
             {
                 tokio::time::sleep(left.min(LONGEST_SLEEP)).await;
             }
-            let (sent, timeout) = (self.client.seam.clock.monotonic(), TIMEOUT.min(self.ttl / 2));
-            let renewed = match &self.what {
-                Renewed::Lease(lease) => self.client.renew_lease(*lease, timeout).await.map(drop),
-                Renewed::Lock(_) if self.remaining().is_zero() => return,
-                Renewed::Lock(Fence { key, token }) => self
-                    .client
-                    .set_ttl(key.clone(), Some(self.ttl), Some(*token), timeout)
-                    .await
-                    .map(drop),
-            };
-            match renewed {
-                Ok(()) => {
-                    // A gap between two confirmations counts as a loss even if nobody has asked during it.
-                    self.remaining();
-                    *self.confirmed.lock() = sent;
-                }
-                Err(error) if matches!(error.kind(), Kind::NotFound | Kind::Conflict) => return,
+            if self.is_lock() && self.remaining().is_zero() {
+                return;
+            }
+            let timeout = TIMEOUT.min(self.ttl / 2);
+            match self.renew_once(timeout).await {
+                Ok(true) => {}
+                Ok(false) => return,
                 Err(error) => {
                     tracing::debug!(%error, "a renewal failed");
                     tokio::time::sleep(if error.kind().retryable() { PAUSE } else { timeout / 4 })
@@ -127,11 +197,12 @@ impl Shared {
 }
 
 impl Holder {
-    /// Starts renewing what was confirmed to a request that was sent at `sent`.
+    /// Starts holding what was confirmed to a request that was sent at `sent`.
     pub(in crate::client) fn start(
         client: &Client,
         what: Renewed,
         ttl: Duration,
+        renewal: Renewal,
         sent: Duration,
     ) -> Holder {
         let (confirmed, lost) = (Mutex::new(sent), watch::Sender::new(false));
@@ -141,24 +212,61 @@ impl Holder {
             ttl,
             confirmed,
             lost,
-            releasing: OnceLock::new(),
+            stage: watch::Sender::new(Stage::Held),
         });
-        let ((ended, mut told), renewing) = (watch::channel(false), Renewing(shared.clone()));
+        let renewing = Renewing(shared.clone());
+        let (mut stage, mut closing) =
+            (shared.stage.subscribe(), client.background.closing.subscribe());
         let task = async move {
             let shared = renewing.0.clone();
             tokio::select! {
                 biased;
-                _ = told.changed() => {}
-                () = shared.renew() => {}
+                _ = stage.changed() => {}
+                _ = closing.wait_for(|closing| *closing) => {
+                    // A lease expires instead, so that its keys outlast a restart of the program.
+                    if !shared.is_lock() {
+                        shared.advance(Stage::Held, Stage::Ended);
+                    }
+                }
+                () = shared.renew(), if renewal == Renewal::Automatic => {}
             }
             drop(renewing);
-            if !*told.borrow() {
+            let settled = stage.wait_for(|stage| *stage != Stage::Releasing);
+            if settled.await.is_ok_and(|stage| *stage != Stage::Ended) {
                 // If this fails, it expires.
-                drop(shared.release(TIMEOUT).await);
+                drop(shared.release(ttl.clamp(TIMEOUT, LONGEST_RELEASE)).await);
             }
         };
-        client.background.spawn(task.boxed());
-        Holder { shared, ended }
+        client.background.spawn_releasing(task.boxed());
+        Holder { shared, entered: AtomicBool::new(false) }
+    }
+
+    /// Marks the start of a block that releases it at its end. False if it was released, or another block has started.
+    pub fn enter(&self) -> bool {
+        !self.entered.swap(true, Ordering::Relaxed)
+    }
+
+    /// Restarts the TTL. The future fails with `Conflict` for a lock, or `NotFound` for a lease, that may be lost.
+    pub fn renew(&self, timeout: Duration) -> impl Future<Output = Result<()>> + use<> {
+        let shared = self.shared.clone();
+        async move {
+            let held = || !shared.remaining().is_zero();
+            if held() && shared.renew_once(timeout).await? && held() {
+                return Ok(());
+            }
+            let error = match &shared.what {
+                Renewed::Lock(fence) => {
+                    let message = "the lock was released, deleted or not renewed within its TTL; acquire it again";
+                    Error::new(Kind::Conflict, message).with("lock", fence.key.escape_ascii())
+                }
+                Renewed::Lease(_) => {
+                    let message =
+                        "the lease was revoked or not renewed within its TTL; create a new one";
+                    Error::new(Kind::NotFound, message)
+                }
+            };
+            Err(error.with("ttl_ms", shared.ttl.as_millis()))
+        }
     }
 
     /// Whether it may have been lost, or has been released.
@@ -177,18 +285,24 @@ impl Holder {
         }
     }
 
-    /// Stops renewing at once. The future releases it, and returns whether a lock was still held.
+    /// Stops renewing at once. The future releases it, and returns whether a lock was still held. If it fails or is
+    /// dropped, the release continues in the background.
     pub fn release(&self, timeout: Duration) -> impl Future<Output = Result<bool>> + use<> {
         self.shared.lost.send_replace(true);
-        self.ended.send_replace(true);
-        let shared = self.shared.clone();
-        async move { shared.release(timeout).await }
+        self.entered.store(true, Ordering::Relaxed);
+        self.shared.advance(Stage::Held, Stage::Releasing);
+        let releasing = Releasing(self.shared.clone());
+        async move {
+            let held = releasing.0.release(timeout).await?;
+            releasing.0.stage.send_replace(Stage::Ended);
+            Ok(held)
+        }
     }
 
     /// Stops renewing without releasing, for a caller that renews itself. Returns how long it is certainly still held.
     pub fn detach(self) -> Duration {
         let remaining = self.shared.remaining();
-        self.ended.send_replace(true);
+        self.shared.stage.send_replace(Stage::Ended);
         remaining
     }
 }

@@ -7,12 +7,22 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::multi_key::Grouping;
 use super::scan::{Query, Scan, behind, fetch, just_behind};
+use crate::client::misuse::Misuse;
 use crate::client::operations::Client;
 use crate::rpc::message;
+use crate::types::expiry::Fence;
 use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, limits};
 
 /// Partitions that are counted at once.
 const AT_ONCE: usize = 16;
+
+/// What a delete does with the keys of locks and elections.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Locks {
+    Keep,
+    Delete,
+    DeleteAndWarn,
+}
 
 impl Client {
     /// The number of keys with a prefix. The timeout applies to each page.
@@ -68,6 +78,7 @@ impl Client {
         &self,
         prefix: Bytes,
         allow_all: bool,
+        keep_locks: bool,
         timeout: Duration,
     ) -> Result<u64> {
         self.limits.check_prefix(&prefix)?;
@@ -77,11 +88,16 @@ impl Client {
                 "an empty prefix would delete every key; set allow_all if that is intended",
             ));
         }
+        let locks = match keep_locks {
+            true => Locks::Keep,
+            false if Fence::is_lock_key(&prefix) => Locks::Delete,
+            false => Locks::DeleteAndWarn,
+        };
         let end = behind(&prefix);
         let query = Query { start: prefix, end, keys_only: true, timeout, ..Query::default() };
         let (mut scan, mut deleted) = (Scan::new(self.clone(), query), 0);
         loop {
-            let error = match self.delete_page(&mut scan, &mut deleted, timeout).await {
+            let error = match self.delete_page(&mut scan, locks, &mut deleted, timeout).await {
                 Ok(true) => continue,
                 Ok(false) => return Ok(deleted),
                 Err(error) => error,
@@ -99,12 +115,20 @@ impl Client {
     async fn delete_page(
         &self,
         scan: &mut Scan,
+        locks: Locks,
         deleted: &mut u64,
         timeout: Duration,
     ) -> Result<bool> {
-        let pairs = scan.next().await?;
+        let mut pairs = scan.next().await?;
         if pairs.is_empty() {
             return Ok(false);
+        }
+        if locks == Locks::Keep {
+            pairs.retain(|pair| !Fence::is_lock_key(&pair.key));
+        }
+        if locks == Locks::DeleteAndWarn && pairs.iter().any(|pair| Fence::is_lock_key(&pair.key)) {
+            let warned = tokio::task::spawn_blocking(|| Misuse::DeletedLock.warn());
+            drop(tokio::time::timeout(timeout, warned).await);
         }
         let deletes = pairs.into_iter().map(|pair| Change::Delete { key: pair.key }).collect();
         let mut errors = Vec::new();

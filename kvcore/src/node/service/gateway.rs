@@ -397,7 +397,7 @@ impl rpc::Front for Front {
         async move {
             let _place = place?;
             let deleted =
-                client.delete_prefix(request.prefix, request.allow_all, call.left()).await?;
+                client.delete_prefix(request.prefix, request.allow_all, false, call.left()).await?;
             Ok(message::DeletePrefixResponse { deleted })
         }
         .boxed()

@@ -14,5 +14,5 @@ mod resources;
 
 pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_file};
 pub(crate) use inheritance::{LockFile, NotInherited};
-pub(crate) use platform::{allocate, boot_id, boot_time};
+pub(crate) use platform::{allocate, boot_id, boot_time, host_name};
 pub(crate) use resources::{cgroup_memory, descriptor_limit, reserved_descriptors};

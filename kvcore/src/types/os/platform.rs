@@ -54,6 +54,11 @@ pub(crate) fn boot_id() -> Option<u64> {
     calls::boot_id().map(|id| xxhash_rust::xxh3::xxh3_64(&id))
 }
 
+/// The name of this machine.
+pub(crate) fn host_name() -> String {
+    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}
+
 /// Allocates the first `size` bytes of a file, extending it if needed. False if the file system cannot do that.
 pub(crate) fn allocate(file: &File, size: u64) -> std::io::Result<bool> {
     match calls::allocate(file, size) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{Client, Fence, LeaseId, Lock, Revision};
+use kvcore::api::{Client, Fence, LeaseId, Lock, LockOptions, Revision};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{RngExt, SeedableRng};
@@ -86,7 +86,7 @@ fn give_up(caller: &mut Caller, grant: GrantId) {
     grant.held_until = grant.held_until.min(machine::elapsed());
 }
 
-/// Stops renewal, so that the lease or lock expires by its TTL.
+/// Stops renewal, so that the lease expires by its TTL.
 fn abandon(caller: &mut Caller, owner: &Client) {
     caller.held = None;
     owner.close();
@@ -155,7 +155,10 @@ fn leased_puts(
 fn hold_lock(caller: &mut Caller, owner: Client) {
     caller.pause(6);
     let (invoked, ttl) = (machine::elapsed(), caller.random.random_range(TTL));
-    let Some(lock) = acquire(caller, &owner, ttl) else { return };
+    let hangs = caller.random.random_bool(0.2);
+    let mut options = LockOptions::default();
+    options.manual_renewal = hangs;
+    let Some(lock) = acquire(caller, &owner, ttl, options) else { return };
     let sampled = lock.clone();
     let certain = (invoked, ttl.mul_f64(RELIABLE));
     let grant = record_grant(caller, certain, Some(lock.token()), move || sampled.is_lost());
@@ -179,15 +182,20 @@ fn hold_lock(caller: &mut Caller, owner: Client) {
         write(caller);
     }
     match caller.random.random_range(0..10) {
-        0..2 => {
-            abandon(caller, &owner);
+        _ if hangs => {
+            drop(caller.wait(lock.renew()));
+            caller.held = None;
             let end = machine::elapsed() + ttl;
             while machine::elapsed() < end {
                 caller.pause(4);
                 write(caller);
             }
         }
-        2 => {
+        0 => {
+            give_up(caller, grant);
+            owner.close();
+        }
+        1 => {
             give_up(caller, grant);
             drop(lock);
         }
@@ -203,17 +211,22 @@ fn hold_lock(caller: &mut Caller, owner: Client) {
 }
 
 /// Acquires the lock. Odd seeds use an election instead.
-fn acquire(caller: &mut Caller, owner: &Client, ttl: Duration) -> Option<Lock> {
+fn acquire(
+    caller: &mut Caller,
+    owner: &Client,
+    ttl: Duration,
+    options: LockOptions,
+) -> Option<Lock> {
     let seed = caller.shared.seed;
     let election = seed % 2 == 1;
     let fence = if election { Fence::of_election } else { Fence::of_lock };
     let mut names = (0..).map(|number| bytes(format!("{seed} {number}")));
     let name = names.find(|name| partition(&fence(name, 1).key) != PLAIN_PARTITION).unwrap();
     if election {
-        caller.wait(owner.campaign(name, bytes("leader"), ttl, Some(WAIT))).ok()
+        caller.wait(owner.campaign_with(name, bytes("leader"), ttl, Some(WAIT), options)).ok()
     } else if caller.random.random_bool(0.2) {
-        caller.wait(owner.try_lock(name, ttl)).ok().flatten()
+        caller.wait(owner.try_lock_with(name, ttl, options)).ok().flatten()
     } else {
-        caller.wait(owner.lock(name, ttl, Some(WAIT))).ok()
+        caller.wait(owner.lock_with(name, ttl, Some(WAIT), options)).ok()
     }
 }

@@ -1,4 +1,4 @@
-//! Overrides libc's thread, time and randomness functions. Uses `unsafe`.
+//! Overrides libc's thread, time, identity and randomness functions. Uses `unsafe`.
 //!
 //! Each function has the name and signature of the libc original. Calls from outside the simulation, or before
 //! it starts, are forwarded to libc.
@@ -141,6 +141,30 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uin
     length as ssize_t
 }
 
+fn real_pid() -> libc::pid_t {
+    let real = real!("getpid": fn() -> libc::pid_t);
+    // SAFETY: it has no preconditions.
+    unsafe { real() }
+}
+
+/// Locks store the process id and the host name, which must be the same in every run of a seed.
+#[unsafe(no_mangle)]
+extern "C" fn getpid() -> libc::pid_t {
+    // No real process has this id.
+    if is_inside() { libc::pid_t::MAX } else { real_pid() }
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn gethostname(name: *mut c_char, length: size_t) -> c_int {
+    if !is_inside() || length == 0 {
+        let real = real!("gethostname": fn(*mut c_char, size_t) -> c_int);
+        return unsafe { real(name, length) };
+    }
+    // SAFETY: the caller has room for at least one byte.
+    unsafe { name.write(0) };
+    0
+}
+
 #[unsafe(no_mangle)]
 unsafe extern "C" fn nanosleep(time: *const timespec, left: *mut timespec) -> c_int {
     if !is_inside() {
@@ -272,9 +296,8 @@ pub(super) fn wake_from(gate: &AtomicU32) {
 /// Waits until a real thread that is about to end has done so.
 pub(super) fn await_end(thread: i32) {
     // SAFETY: signal 0 does nothing.
-    while unsafe {
-        real_syscall()(libc::SYS_tgkill, std::process::id().into(), thread.into(), 0, 0, 0, 0)
-    } == 0
+    while unsafe { real_syscall()(libc::SYS_tgkill, real_pid().into(), thread.into(), 0, 0, 0, 0) }
+        == 0
     {
         // SAFETY: it lets others run.
         unsafe { real!("sched_yield": fn() -> c_int)() };

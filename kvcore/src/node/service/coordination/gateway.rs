@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
-use crate::client::{Watch, WatchQuery};
+use crate::client::{Renewal, Watch, WatchQuery};
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::gateway::{Front, attempt, write_result};
 use crate::rpc::message::{self, watch_request};
@@ -189,8 +189,9 @@ impl CoordinationFront for Front {
             let ttl = Duration::from_millis(request.ttl_ms);
             // The last try needs time too.
             let wait = Duration::from_millis(request.wait_ms).min(call.left().mul_f32(0.8));
-            let (Fence { key, token }, holder) =
-                client.lock(key, request.value, ttl, Some(wait), call.left()).await?;
+            let (Fence { key, token }, holder) = client
+                .lock(key, request.value, ttl, Renewal::Manual, Some(wait), call.left())
+                .await?;
             Ok(message::LockResponse {
                 key,
                 token,

@@ -1,0 +1,60 @@
+//! Warnings about calls that are valid but usually a mistake. Each is given once per process.
+
+use std::io::Write;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+/// One bit for each warning that was given.
+static WARNED: AtomicU32 = AtomicU32::new(0);
+static TRY_LOCK_FAILED: AtomicBool = AtomicBool::new(false);
+
+/// A likely mistake. Bindings report those that only they can detect.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Misuse {
+    /// The last reference to a held lock was dropped.
+    DroppedLock,
+    /// The last reference to a live lease was dropped.
+    DroppedLease,
+    /// A write was explicitly given a null fence.
+    NullFence,
+    /// A prefix that does not name locks deleted one.
+    DeletedLock,
+}
+
+impl Misuse {
+    pub(crate) fn note_failed_try_lock() {
+        TRY_LOCK_FAILED.store(true, Ordering::Relaxed);
+    }
+
+    /// The warning. A null fence has none until a `try_lock` has failed, because programs also pass on optional fences.
+    pub fn message(self) -> Option<&'static str> {
+        Some(match self {
+            Misuse::DroppedLock => {
+                "a lock or leadership was released because nothing refers to it any more; keep it in a variable until you release it"
+            }
+            Misuse::DroppedLease => {
+                "a lease was revoked, which deletes its keys, because nothing refers to it any more; keep it in a variable until you revoke it"
+            }
+            Misuse::NullFence if !TRY_LOCK_FAILED.load(Ordering::Relaxed) => return None,
+            Misuse::NullFence => {
+                "a write is not fenced because its `fence` argument is no lock; check that the lock was acquired, or omit the argument"
+            }
+            Misuse::DeletedLock => {
+                "a bulk delete removes a held lock or leadership, so a second holder can acquire it; use delete_prefix_keeping_locks, clear(keep_locks=True) in Python, or --keep-locks"
+            }
+        })
+    }
+
+    /// Logs the warning the first time. In a program that has not set up logging it writes to stderr, which may block.
+    pub fn warn(self) {
+        let Some(message) = self.message() else { return };
+        let bit = 1 << self as u32;
+        if WARNED.fetch_or(bit, Ordering::Relaxed) & bit != 0 {
+            return;
+        }
+        tracing::warn!(target: "distkv::usage", "{message}");
+        if !tracing::dispatcher::has_been_set() {
+            drop(std::io::stderr().write_all(format!("distkv: {message}\n").as_bytes()));
+        }
+    }
+}
