@@ -36,7 +36,7 @@ impl Target {
     /// # Errors
     /// Those of [`Settings::connect`]; `InvalidArgument` for a log filter that does not parse.
     pub fn connect(&self) -> Result<(Client, CallOptions)> {
-        logging::begin("off")?;
+        logging::begin("off,distkv::usage=warn")?;
         let timeout = Duration::from(self.timeout);
         let until = Instant::now() + timeout;
         let mut settings = Settings::new(SettingScope::Client);

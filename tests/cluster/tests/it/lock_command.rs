@@ -157,3 +157,17 @@ fn the_command_is_terminated_when_the_cluster_is_unreachable() {
     let ran = holder.finish(Vec::new());
     assert!(ran.code == Some(1) && ran.stderr.contains("may have been lost"), "{ran:?}");
 }
+
+#[test]
+fn the_holder_is_named_and_a_bulk_delete_keeps_its_lock_or_warns() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=2"]);
+    let mut holder = begin(&cluster, &["--ttl=600", "--label=nightly"], &["sh", "-c", HOLD]);
+    let lines = holder.lines();
+    lines.next();
+    assert_eq!(run(&cluster, &["delete-prefix", "_", "--keep-locks"]).ok(), "0\n");
+    lock(&cluster, &["--try"], &["true"]).assert_refused("Conflict", &["pid=", "label=`nightly`"]);
+    let deleted = run(&cluster, &["delete-prefix", "_"]);
+    assert!(deleted.stderr.contains("--keep-locks"), "{deleted:?}");
+    assert_eq!(holder.finish(Vec::new()).code, Some(1));
+}

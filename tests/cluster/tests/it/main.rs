@@ -32,6 +32,7 @@ mod import;
 mod kill;
 mod linearizability;
 mod lock_command;
+mod lock_outage;
 mod moves;
 mod newcomers;
 mod paused;

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use clap::Args;
-use kvcore::api::{self, Client, Error, Kind, Op, Result};
+use kvcore::api::{self, Client, Error, Kind, LockOptions, Op, Result};
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
 
 use super::kv::bytes;
@@ -34,6 +34,9 @@ pub struct Lock {
     /// Fail at once if the lock is held
     #[arg(long = "try", conflicts_with = "wait")]
     try_once: bool,
+    /// Describes this holder, with its host and process id, to callers that fail to get the lock; at most 256 bytes
+    #[arg(long, value_name = "TEXT")]
+    label: Option<String>,
     #[command(flatten)]
     target: Target,
     /// The program and its arguments, after `--`
@@ -67,12 +70,10 @@ impl Lock {
 
     /// The lock, or the signal that interrupted the wait.
     fn acquire(&self, client: &Client, events: &Events) -> Result<Result<api::Lock, Received>> {
-        let name = bytes(self.name.clone());
-        if !self.try_once {
-            return events.wait(client.lock(name, self.ttl, self.wait.map(Duration::from)));
-        }
-        let attempt = events.wait(client.try_lock(name, self.ttl))?;
-        attempt.transpose().ok_or_else(|| self.conflict("the lock is held by another client"))
+        let wait = if self.try_once { Some(Duration::ZERO) } else { self.wait.map(Duration::from) };
+        let mut options = LockOptions::default();
+        options.label.clone_from(&self.label);
+        events.wait(client.lock_with(bytes(self.name.clone()), self.ttl, wait, options))
     }
 
     /// Runs the command and returns its status, or `None` if the lock may have been lost.

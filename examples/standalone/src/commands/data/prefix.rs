@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::Args;
-use kvcore::api::{CallOptions, Kind, Result};
+use kvcore::api::{CallOptions, Client, Kind, Result};
 
 use super::kv::bytes;
 use crate::args::consistency::Freshness;
@@ -41,6 +41,9 @@ pub struct DeletePrefix {
     /// Allow an empty prefix, which deletes every key
     #[arg(long)]
     allow_all: bool,
+    /// Leave the keys of held locks and elections
+    #[arg(long)]
+    keep_locks: bool,
     /// Print a JSON object: deleted
     #[arg(long)]
     json: bool,
@@ -52,8 +55,12 @@ impl DeletePrefix {
     pub fn run(self) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
         let needs_flag = self.prefix.is_empty() && !self.allow_all;
-        let deleted = client
-            .delete_prefix(bytes(self.prefix), self.allow_all, CallOptions::default())
+        let delete = if self.keep_locks {
+            Client::delete_prefix_keeping_locks
+        } else {
+            Client::delete_prefix
+        };
+        let deleted = delete(&client, bytes(self.prefix), self.allow_all, CallOptions::default())
             .wait()
             .map_err(|error| match error.kind() {
                 Kind::InvalidArgument if needs_flag => error.with("flag", "--allow-all"),
