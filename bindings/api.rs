@@ -18,7 +18,7 @@
 //! that starts with `>>>` is a Python doctest.
 
 // Raise it with the first addition to the C API after a release.
-#![c_api_version = "9"]
+#![c_api_version = "10"]
 
 // --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
 
@@ -85,7 +85,8 @@ fn count(prefix: OptionalPrefix, options: ReadOptions) -> u64 {}
 /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be deleted. The
 /// timeout applies to each page.
 ///
-/// An empty prefix deletes every key, and fails with `Kind::InvalidArgument` unless `allow_all` is set.
+/// An empty prefix deletes every key, and fails with `Kind::InvalidArgument` unless `allow_all` is set. That
+/// includes held locks, with a warning.
 ///
 /// >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
 /// >>> db.delete_prefix("user/"), list(db)
@@ -94,6 +95,15 @@ fn count(prefix: OptionalPrefix, options: ReadOptions) -> u64 {}
 #[discardable]
 #[cpp = "erase_prefix"]
 fn delete_prefix(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
+
+/// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not atomic. The
+/// timeout applies to each page.
+///
+/// An empty prefix fails with `Kind::InvalidArgument` unless `allow_all` is set.
+#[since = "10"]
+#[discardable]
+#[cpp = "erase_prefix_keeping_locks"]
+fn delete_prefix_keeping_locks(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
 
 // --- Status and membership ---
 

@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 9
+#define DISTKV_API_VERSION 10
 
 /**
  * No error.
@@ -301,8 +301,8 @@ typedef struct distkv_future distkv_future;
 typedef struct distkv_lease distkv_lease;
 
 /**
- * An acquired lock, or the leadership of an election. The library renews it in the background until it is released
- * or freed, or its client is closed. May be used from any number of threads at once.
+ * An acquired lock, or the leadership of an election. By default the library renews it in the background. Freeing it
+ * or closing its client releases it. May be used from any number of threads at once.
  */
 typedef struct distkv_lock distkv_lock;
 
@@ -1822,7 +1822,7 @@ distkv_future *distkv_client_clear_ttl_async(const distkv_client *client,
  * Creates a lease. Since API version 5.
  *
  * @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
- * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param options Options (timeout, manual renewal), NULL for the defaults. Read during the call only.
  * @param lease   Receives the lease, NULL on failure. Free it with distkv_lease_free, before the client.
  * @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
  */
@@ -1919,6 +1919,20 @@ distkv_error *distkv_lease_wait_lost(const distkv_lease *lease, uint32_t timeout
 distkv_future *distkv_lease_wait_lost_async(const distkv_lease *lease);
 
 /**
+ * Restarts the TTL of a lease; see distkv_options_set_manual_renewal. Since API version 10.
+ *
+ * @return As distkv_client_put; DISTKV_NOT_FOUND if the lease may have been lost.
+ */
+distkv_error *distkv_lease_renew(const distkv_lease *lease);
+
+/**
+ * Asynchronous form of distkv_lease_renew. Since API version 10.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_lease_renew_async(const distkv_lease *lease);
+
+/**
  * Ends a lease, and blocks until its keys are deleted. The handle must still be freed. Revoking twice is not an
  * error. Since API version 5.
  *
@@ -1990,6 +2004,30 @@ distkv_future *distkv_client_lock_async(const distkv_client *client,
                                         uint32_t wait_ms);
 
 /**
+ * Like distkv_client_lock, with options. Since API version 10.
+ *
+ * @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
+ * @return As distkv_client_lock.
+ */
+distkv_error *distkv_client_lock_with(const distkv_client *client,
+                                      distkv_slice name,
+                                      uint64_t ttl_ms,
+                                      uint32_t wait_ms,
+                                      const distkv_options *options,
+                                      distkv_lock **lock);
+
+/**
+ * Asynchronous form of distkv_client_lock_with, with the same arguments. Since API version 10.
+ *
+ * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_lock_with_async(const distkv_client *client,
+                                             distkv_slice name,
+                                             uint64_t ttl_ms,
+                                             uint32_t wait_ms,
+                                             const distkv_options *options);
+
+/**
  * Acquires a lock if it is free. `name` and `ttl_ms` are as for distkv_client_lock. Since API version 5.
  *
  * @param lock Receives the lock; NULL if another holder has it, which is not an error, and on failure. Free it with
@@ -2009,6 +2047,28 @@ distkv_error *distkv_client_try_lock(const distkv_client *client,
 distkv_future *distkv_client_try_lock_async(const distkv_client *client,
                                             distkv_slice name,
                                             uint64_t ttl_ms);
+
+/**
+ * Like distkv_client_try_lock, with options. Since API version 10.
+ *
+ * @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
+ * @return As distkv_client_try_lock.
+ */
+distkv_error *distkv_client_try_lock_with(const distkv_client *client,
+                                          distkv_slice name,
+                                          uint64_t ttl_ms,
+                                          const distkv_options *options,
+                                          distkv_lock **lock);
+
+/**
+ * Asynchronous form of distkv_client_try_lock_with, with the same arguments. Since API version 10.
+ *
+ * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_try_lock_with_async(const distkv_client *client,
+                                                 distkv_slice name,
+                                                 uint64_t ttl_ms,
+                                                 const distkv_options *options);
 
 /**
  * Takes the result of distkv_client_lock_async, distkv_client_try_lock_async or distkv_client_campaign_async.
@@ -2080,6 +2140,20 @@ distkv_error *distkv_lock_wait_lost(const distkv_lock *lock, uint32_t timeout_ms
  * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
  */
 distkv_future *distkv_lock_wait_lost_async(const distkv_lock *lock);
+
+/**
+ * Restarts the TTL of a lock; see distkv_options_set_manual_renewal. Since API version 10.
+ *
+ * @return As distkv_client_put; DISTKV_CONFLICT if the lock may have been lost.
+ */
+distkv_error *distkv_lock_renew(const distkv_lock *lock);
+
+/**
+ * Asynchronous form of distkv_lock_renew. Since API version 10.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_lock_renew_async(const distkv_lock *lock);
 
 /**
  * Releases a lock, or resigns the leadership of an election. The handle must still be freed. Releasing twice is not
@@ -2299,6 +2373,32 @@ distkv_future *distkv_client_campaign_async(const distkv_client *client,
                                             uint32_t wait_ms);
 
 /**
+ * Like distkv_client_campaign, with options. Since API version 10.
+ *
+ * @param options Options (manual renewal), NULL for the defaults. Read during the call only.
+ * @return As distkv_client_campaign.
+ */
+distkv_error *distkv_client_campaign_with(const distkv_client *client,
+                                          distkv_slice name,
+                                          distkv_slice value,
+                                          uint64_t ttl_ms,
+                                          uint32_t wait_ms,
+                                          const distkv_options *options,
+                                          distkv_lock **lock);
+
+/**
+ * Asynchronous form of distkv_client_campaign_with, with the same arguments. Since API version 10.
+ *
+ * @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_campaign_with_async(const distkv_client *client,
+                                                 distkv_slice name,
+                                                 distkv_slice value,
+                                                 uint64_t ttl_ms,
+                                                 uint32_t wait_ms,
+                                                 const distkv_options *options);
+
+/**
  * Reads the current leader of an election. An election without a leader is not an error. Since API version 5.
  *
  * @param name    Borrowed for the call.
@@ -2347,6 +2447,24 @@ distkv_error *distkv_client_observe(const distkv_client *client,
 distkv_future *distkv_client_observe_async(const distkv_client *client,
                                            distkv_slice name,
                                            const distkv_options *options);
+
+/**
+ * Lock: UTF-8 text (copied) that describes the holder to callers whose wait times out. Above 256 bytes, acquiring
+ * returns DISTKV_TOO_LARGE. An election rejects it. Default: NULL, for no label. Since API version 10.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_label(distkv_options *options,
+                                       const char *label);
+
+/**
+ * Lock, election or lease: only distkv_lock_renew or distkv_lease_renew renews it, so a holder that hangs loses it.
+ * Default: false. Since API version 10.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_manual_renewal(distkv_options *options,
+                                                bool manual);
 
 /**
  * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
@@ -2404,8 +2522,8 @@ distkv_future *distkv_client_count_async(const distkv_client *client,
  * Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
  * deleted. The timeout applies to each page.
  *
- * An empty prefix deletes every key, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API
- * version 4.
+ * An empty prefix deletes every key, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. That
+ * includes held locks, with a warning. Since API version 4.
  *
  * @param prefix At most 16 KiB. Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -2427,6 +2545,33 @@ distkv_future *distkv_client_delete_prefix_async(const distkv_client *client,
                                                  distkv_slice prefix,
                                                  bool allow_all,
                                                  const distkv_options *options);
+
+/**
+ * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+ * atomic. The timeout applies to each page.
+ *
+ * An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 10.
+ *
+ * @param prefix At most 16 KiB. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param count Receives the result, 0 on failure. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_delete_prefix_keeping_locks(const distkv_client *client,
+                                                        distkv_slice prefix,
+                                                        bool allow_all,
+                                                        const distkv_options *options,
+                                                        uint64_t *count);
+
+/**
+ * Asynchronous form of distkv_client_delete_prefix_keeping_locks, with the same arguments. Since API version 10.
+ *
+ * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_delete_prefix_keeping_locks_async(const distkv_client *client,
+                                                               distkv_slice prefix,
+                                                               bool allow_all,
+                                                               const distkv_options *options);
 
 /**
  * Returns the status of the responding node and its cluster.

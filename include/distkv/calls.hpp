@@ -62,7 +62,8 @@ public:
     /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
     /// deleted. The timeout applies to each page.
     ///
-    /// An empty prefix deletes every key, and fails with errc::invalid_argument unless `allow_all` is set.
+    /// An empty prefix deletes every key, and fails with errc::invalid_argument unless `allow_all` is set. That
+    /// includes held locks, with a warning.
     result<std::uint64_t> erase_prefix(slice prefix, bool allow_all = false, time_limit timeout = {}) const
     {
         uint64_t output{};
@@ -76,6 +77,34 @@ public:
         const auto take = take_number<std::uint64_t, distkv_future_get_count>;
         return detail::begin(timeout, take, [&](const distkv_options *given) {
             return distkv_client_delete_prefix_async(c_client(), prefix, allow_all, given);
+        });
+    }
+
+    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+    /// atomic. The timeout applies to each page.
+    ///
+    /// An empty prefix fails with errc::invalid_argument unless `allow_all` is set.
+    result<std::uint64_t> erase_prefix_keeping_locks(
+        slice prefix,
+        bool allow_all = false,
+        time_limit timeout = {}
+    ) const
+    {
+        uint64_t output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_delete_prefix_keeping_locks(c_client(), prefix, allow_all, given, &output);
+        });
+        return outcome(failure, output);
+    }
+    future<std::uint64_t> erase_prefix_keeping_locks_async(
+        slice prefix,
+        bool allow_all = false,
+        time_limit timeout = {}
+    ) const
+    {
+        const auto take = take_number<std::uint64_t, distkv_future_get_count>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_delete_prefix_keeping_locks_async(c_client(), prefix, allow_all, given);
         });
     }
 

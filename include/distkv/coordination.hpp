@@ -19,9 +19,6 @@
 
 namespace distkv {
 
-/// The TTL of leases, locks and leadership unless one is given.
-inline constexpr std::chrono::seconds default_ttl{10};
-
 /// The result of client::ttl for a key that exists.
 struct key_ttl {
     /// The remaining time of the key or of its lease; nothing if it does not expire.
@@ -111,17 +108,27 @@ public:
     /// Creates a lease that lasts for `time` without renewal.
     result<distkv::lease> lease(std::chrono::milliseconds time = default_ttl, time_limit timeout = {}) const
     {
-        distkv_lease *created = nullptr;
-        distkv_error *failure = settings(timeout).call([&](const distkv_options *options) {
-            return distkv_client_lease(client_handle(), to_ttl(time), options, &created);
-        });
-        return outcome(failure, distkv::lease(created));
+        return lease_with({time, false, timeout});
     }
     future<distkv::lease> lease_async(std::chrono::milliseconds time = default_ttl, time_limit timeout = {}) const
     {
-        return begin(timeout, take_handle<distkv::lease, distkv_lease, distkv_future_get_lease>,
-                     [&](const distkv_options *options) {
-                         return distkv_client_lease_async(client_handle(), to_ttl(time), options);
+        return lease_with_async({time, false, timeout});
+    }
+
+    /// `lease` with options.
+    result<distkv::lease> lease_with(const lease_options &options) const
+    {
+        distkv_lease *created = nullptr;
+        distkv_error *failure = settings(options).call([&](const distkv_options *converted) {
+            return distkv_client_lease(client_handle(), to_ttl(options.ttl), converted, &created);
+        });
+        return outcome(failure, distkv::lease(created));
+    }
+    future<distkv::lease> lease_with_async(const lease_options &options) const
+    {
+        return begin(options, take_handle<distkv::lease, distkv_lease, distkv_future_get_lease>,
+                     [&](const distkv_options *converted) {
+                         return distkv_client_lease_async(client_handle(), to_ttl(options.ttl), converted);
                      });
     }
 
@@ -152,8 +159,7 @@ public:
     future<distkv::lock> lock_async(slice name, std::chrono::milliseconds time = default_ttl,
                                     time_limit wait = {}) const
     {
-        return {distkv_client_lock_async(client_handle(), name, to_ttl(time), to_wait(wait)),
-                take_handle<distkv::lock, distkv_lock, distkv_future_get_lock>};
+        return {distkv_client_lock_async(client_handle(), name, to_ttl(time), to_wait(wait)), take_lock};
     }
 
     /// Acquires a lock if it is free; nothing if another holder has it.
@@ -165,11 +171,7 @@ public:
     }
     future<std::optional<distkv::lock>> try_lock_async(slice name, std::chrono::milliseconds time = default_ttl) const
     {
-        return {distkv_client_try_lock_async(client_handle(), name, to_ttl(time)), [](const distkv_future *from) {
-                    distkv_lock *acquired = nullptr;
-                    distkv_error *failure = distkv_future_get_lock(from, &acquired);
-                    return if_acquired(failure, acquired);
-                }};
+        return {distkv_client_try_lock_async(client_handle(), name, to_ttl(time)), take_if_acquired};
     }
 
     /// Blocks until the caller is the leader of an election. Others read `value` with `leader` and `observe`. Release or
@@ -185,8 +187,58 @@ public:
     future<distkv::lock> campaign_async(slice name, slice value, std::chrono::milliseconds time = default_ttl,
                                         time_limit wait = {}) const
     {
-        return {distkv_client_campaign_async(client_handle(), name, value, to_ttl(time), to_wait(wait)),
-                take_handle<distkv::lock, distkv_lock, distkv_future_get_lock>};
+        return {distkv_client_campaign_async(client_handle(), name, value, to_ttl(time), to_wait(wait)), take_lock};
+    }
+
+    /// `lock` with options.
+    result<distkv::lock> lock_with(slice name, const lock_options &options, time_limit wait = {}) const
+    {
+        distkv_lock *acquired = nullptr;
+        distkv_error *failure = settings(options).call([&](const distkv_options *all) {
+            return distkv_client_lock_with(client_handle(), name, to_ttl(options.ttl), to_wait(wait), all, &acquired);
+        });
+        return outcome(failure, distkv::lock(acquired));
+    }
+    future<distkv::lock> lock_with_async(slice name, const lock_options &options, time_limit wait = {}) const
+    {
+        return begin(options, take_lock, [&](const distkv_options *all) {
+            return distkv_client_lock_with_async(client_handle(), name, to_ttl(options.ttl), to_wait(wait), all);
+        });
+    }
+
+    /// `try_lock` with options.
+    result<std::optional<distkv::lock>> try_lock_with(slice name, const lock_options &options) const
+    {
+        distkv_lock *acquired = nullptr;
+        distkv_error *failure = settings(options).call([&](const distkv_options *all) {
+            return distkv_client_try_lock_with(client_handle(), name, to_ttl(options.ttl), all, &acquired);
+        });
+        return if_acquired(failure, acquired);
+    }
+    future<std::optional<distkv::lock>> try_lock_with_async(slice name, const lock_options &options) const
+    {
+        return begin(options, take_if_acquired, [&](const distkv_options *all) {
+            return distkv_client_try_lock_with_async(client_handle(), name, to_ttl(options.ttl), all);
+        });
+    }
+
+    /// `campaign` with options.
+    result<distkv::lock> campaign_with(slice name, slice value, const lock_options &options, time_limit wait = {}) const
+    {
+        distkv_lock *acquired = nullptr;
+        distkv_error *failure = settings(options).call([&](const distkv_options *all) {
+            return distkv_client_campaign_with(client_handle(), name, value, to_ttl(options.ttl), to_wait(wait), all,
+                                               &acquired);
+        });
+        return outcome(failure, distkv::lock(acquired));
+    }
+    future<distkv::lock> campaign_with_async(slice name, slice value, const lock_options &options,
+                                             time_limit wait = {}) const
+    {
+        return begin(options, take_lock, [&](const distkv_options *all) {
+            return distkv_client_campaign_with_async(client_handle(), name, value, to_ttl(options.ttl), to_wait(wait),
+                                                     all);
+        });
     }
 
     /// The value of an election's leader, with its fencing token as the revision; nothing if there is no leader.
@@ -266,6 +318,17 @@ private:
         Handle *taken = nullptr;
         distkv_error *failure = Get(from, &taken);
         return outcome(failure, Owner(taken));
+    }
+
+    static result<distkv::lock> take_lock(const distkv_future *from)
+    {
+        return take_handle<distkv::lock, distkv_lock, distkv_future_get_lock>(from);
+    }
+    static result<std::optional<distkv::lock>> take_if_acquired(const distkv_future *from)
+    {
+        distkv_lock *acquired = nullptr;
+        distkv_error *failure = distkv_future_get_lock(from, &acquired);
+        return if_acquired(failure, acquired);
     }
 
     static result<std::optional<distkv::lock>> if_acquired(distkv_error *failure, distkv_lock *from)

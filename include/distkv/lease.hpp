@@ -17,7 +17,7 @@ namespace distkv {
 /// A lease from client::lease. The library renews it in the background, and the keys attached to it are deleted when it
 /// ends. Unless `revoke` or `revoke_async` was called, the destructor revokes it and blocks for up to the client's
 /// timeout (but not inside a callback). Destroy it before the client. Thread-safe.
-class lease {
+class [[nodiscard]] lease {
 public:
     /// Takes over a lease of the C interface.
     explicit lease(distkv_lease *from) noexcept : handle_(from) {}
@@ -44,6 +44,10 @@ public:
     /// Ends it, and blocks until its keys are deleted. Revoking twice is not an error.
     result<void> revoke() const { return detail::outcome(distkv_lease_revoke(handle())); }
     future<void> revoke_async() const { return {distkv_lease_revoke_async(handle()), detail::take_nothing}; }
+
+    /// Restarts its TTL; see lease_options::manual_renewal. errc::not_found if it may have been lost.
+    result<void> renew() const { return detail::outcome(distkv_lease_renew(handle())); }
+    future<void> renew_async() const { return {distkv_lease_renew_async(handle()), detail::take_nothing}; }
 
     /// For the functions of distkv.h. This object keeps ownership.
     distkv_lease *handle() const noexcept { return handle_.get(); }

@@ -16,8 +16,8 @@ namespace distkv {
 
 /// A lock from client::lock or client::try_lock, or the leadership from client::campaign. The library renews it in the
 /// background. Unless `release` or `release_async` was called, the destructor releases it and blocks for up to the
-/// client's timeout (but not inside a callback). Destroy it before the client. Thread-safe.
-class lock {
+/// client's timeout (but not inside a callback). Closing the client releases it too. Thread-safe.
+class [[nodiscard]] lock {
 public:
     /// Takes over a lock of the C interface.
     explicit lock(distkv_lock *from) noexcept : handle_(from) {}
@@ -56,6 +56,10 @@ public:
     {
         return {distkv_lock_release_async(handle()), detail::take_number<bool, distkv_future_get_existed>};
     }
+
+    /// Restarts its TTL; see lock_options::manual_renewal. errc::conflict if it may have been lost.
+    result<void> renew() const { return detail::outcome(distkv_lock_renew(handle())); }
+    future<void> renew_async() const { return {distkv_lock_renew_async(handle()), detail::take_nothing}; }
 
     /// For the functions of distkv.h. This object keeps ownership.
     distkv_lock *handle() const noexcept { return handle_.get(); }

@@ -98,6 +98,29 @@ struct watch_options {
     time_limit timeout = {};
 };
 
+/// The TTL of leases, locks and leadership unless one is given.
+inline constexpr std::chrono::seconds default_ttl{10};
+
+/// The options of client::lock_with, client::try_lock_with and client::campaign_with.
+struct lock_options {
+    /// How long it lasts without renewal.
+    std::chrono::milliseconds ttl = default_ttl;
+    /// Up to 256 bytes of UTF-8 that describe the holder to callers whose wait times out. Not for elections.
+    std::optional<std::string> label = {};
+    /// Only lock::renew renews it, so a holder that hangs loses it.
+    bool manual_renewal = false;
+};
+
+/// The options of client::lease_with.
+struct lease_options {
+    /// How long it lasts without renewal.
+    std::chrono::milliseconds ttl = default_ttl;
+    /// Only lease::renew renews it, so a holder that hangs loses it.
+    bool manual_renewal = false;
+    /// The timeout of creating it.
+    time_limit timeout = {};
+};
+
 /// Of a scan: all keys that begin with a prefix, or those from `start` up to `end` and without it.
 struct scan_options {
     std::string prefix = {};

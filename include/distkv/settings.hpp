@@ -94,6 +94,16 @@ public:
         flag(distkv_options_set_mark_synced, options.mark_synced);
         binary(distkv_options_set_cursor, options.cursor);
     }
+    settings(const lock_options &options)
+    {
+        text(distkv_options_set_label, options.label);
+        flag(distkv_options_set_manual_renewal, options.manual_renewal);
+    }
+    settings(const lease_options &options)
+    {
+        within(options.timeout);
+        flag(distkv_options_set_manual_renewal, options.manual_renewal);
+    }
     settings(const scan_options &options)
     {
         read({options.timeout, options.consistency, options.prefer});

@@ -113,8 +113,8 @@ pub extern "C" fn distkv_client_count_async(
 /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
 /// deleted. The timeout applies to each page.
 ///
-/// An empty prefix deletes every key, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API
-/// version 4.
+/// An empty prefix deletes every key, and fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. That
+/// includes held locks, with a warning. Since API version 4.
 ///
 /// @param prefix At most 16 KiB. Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
@@ -156,6 +156,55 @@ pub extern "C" fn distkv_client_delete_prefix_async(
         let prefix = bytes::copy(prefix, "prefix", api::limits::KEY_BYTES)?;
         let options = distkv_options::for_plain_write(options)?;
         Ok(client.delete_prefix(prefix, allow_all, options))
+    };
+    distkv_future::begin(start, |count| Ok(Count(count)))
+}
+
+/// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+/// atomic. The timeout applies to each page.
+///
+/// An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 10.
+///
+/// @param prefix At most 16 KiB. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param count Receives the result, 0 on failure. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_delete_prefix_keeping_locks(
+    client: *const distkv_client,
+    prefix: distkv_slice,
+    allow_all: bool,
+    options: *const distkv_options,
+    count: *mut u64,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let prefix = bytes::copy(prefix, "prefix", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.delete_prefix_keeping_locks(prefix, allow_all, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(count, 0);
+        out.set(guard::wait(start)?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_delete_prefix_keeping_locks, with the same arguments. Since API version 10.
+///
+/// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_delete_prefix_keeping_locks_async(
+    client: *const distkv_client,
+    prefix: distkv_slice,
+    allow_all: bool,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let prefix = bytes::copy(prefix, "prefix", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.delete_prefix_keeping_locks(prefix, allow_all, options))
     };
     distkv_future::begin(start, |count| Ok(Count(count)))
 }

@@ -33,7 +33,9 @@ pub extern "C" fn distkv_client_campaign(
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
     lock::output(lock, &|| {
-        distkv_lock::new(guard::wait(|| campaign(client, name, value, ttl_ms, wait_ms))?)
+        distkv_lock::new(guard::wait(|| {
+            campaign(client, name, value, ttl_ms, wait_ms, ptr::null())
+        })?)
     })
 }
 
@@ -49,7 +51,47 @@ pub extern "C" fn distkv_client_campaign_async(
     ttl_ms: u64,
     wait_ms: u32,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| campaign(client, name, value, ttl_ms, wait_ms), distkv_lock::new)
+    distkv_future::begin(
+        || campaign(client, name, value, ttl_ms, wait_ms, ptr::null()),
+        distkv_lock::new,
+    )
+}
+
+/// Like distkv_client_campaign, with options. Since API version 10.
+///
+/// @param options Options (manual renewal), NULL for the defaults. Read during the call only.
+/// @return As distkv_client_campaign.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_campaign_with(
+    client: *const distkv_client,
+    name: distkv_slice,
+    value: distkv_slice,
+    ttl_ms: u64,
+    wait_ms: u32,
+    options: *const distkv_options,
+    lock: *mut *mut distkv_lock,
+) -> *mut distkv_error {
+    lock::output(lock, &|| {
+        distkv_lock::new(guard::wait(|| campaign(client, name, value, ttl_ms, wait_ms, options))?)
+    })
+}
+
+/// Asynchronous form of distkv_client_campaign_with, with the same arguments. Since API version 10.
+///
+/// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_campaign_with_async(
+    client: *const distkv_client,
+    name: distkv_slice,
+    value: distkv_slice,
+    ttl_ms: u64,
+    wait_ms: u32,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(
+        || campaign(client, name, value, ttl_ms, wait_ms, options),
+        distkv_lock::new,
+    )
 }
 
 fn campaign(
@@ -58,11 +100,19 @@ fn campaign(
     value: distkv_slice,
     ttl_ms: u64,
     wait_ms: u32,
+    options: *const distkv_options,
 ) -> Result<Op<Lock>> {
     let client = distkv_client::get(client)?;
     let name = bytes::copy(name, "name", KEY_BYTES)?;
     let value = bytes::copy(value, "value", VALUE_BYTES)?;
-    Ok(client.campaign(name, value, Duration::from_millis(ttl_ms), future::limit(wait_ms)))
+    let options = distkv_options::for_lock(options);
+    Ok(client.campaign_with(
+        name,
+        value,
+        Duration::from_millis(ttl_ms),
+        future::limit(wait_ms),
+        options,
+    ))
 }
 
 /// Reads the current leader of an election. An election without a leader is not an error. Since API version 5.

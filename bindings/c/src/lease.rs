@@ -42,7 +42,7 @@ impl distkv_lease {
 /// Creates a lease. Since API version 5.
 ///
 /// @param ttl_ms  How long it lasts without renewal, in milliseconds; at least 100.
-/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param options Options (timeout, manual renewal), NULL for the defaults. Read during the call only.
 /// @param lease   Receives the lease, NULL on failure. Free it with distkv_lease_free, before the client.
 /// @return As distkv_client_put; DISTKV_UNSUPPORTED below feature level 4. Thread-safe.
 #[unsafe(no_mangle)]
@@ -78,7 +78,7 @@ fn create(
     options: *const distkv_options,
 ) -> Result<Op<Lease>> {
     let client = distkv_client::get(client)?;
-    Ok(client.lease(Duration::from_millis(ttl_ms), distkv_options::for_call(options)))
+    Ok(client.lease_with(Duration::from_millis(ttl_ms), distkv_options::for_lease(options)))
 }
 
 /// Takes the result of distkv_client_lease_async. Blocks until the future is complete. A lease that is never taken
@@ -207,6 +207,22 @@ pub(crate) fn wait_lost(
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lease_wait_lost_async(lease: *const distkv_lease) -> *mut distkv_future {
     distkv_future::begin(|| Ok(distkv_lease::get(lease)?.lost()), Ok)
+}
+
+/// Restarts the TTL of a lease; see distkv_options_set_manual_renewal. Since API version 10.
+///
+/// @return As distkv_client_put; DISTKV_NOT_FOUND if the lease may have been lost.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_lease_renew(lease: *const distkv_lease) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_lease::get(lease)?.renew())))
+}
+
+/// Asynchronous form of distkv_lease_renew. Since API version 10.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_lease_renew_async(lease: *const distkv_lease) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_lease::get(lease)?.renew()), Ok)
 }
 
 /// Ends a lease, and blocks until its keys are deleted. The handle must still be freed. Revoking twice is not an

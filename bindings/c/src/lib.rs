@@ -67,6 +67,8 @@ pub mod event;
 
 pub mod election;
 
+pub mod lock_options;
+
 #[cfg(test)]
 #[allow(unsafe_code)]
 mod administration_test;

@@ -17,8 +17,8 @@ use crate::options::{distkv_options, set};
 use crate::transaction::{self, distkv_transaction};
 use crate::{bytes, guard, handles, lease};
 
-/// An acquired lock, or the leadership of an election. The library renews it in the background until it is released
-/// or freed, or its client is closed. May be used from any number of threads at once.
+/// An acquired lock, or the leadership of an election. By default the library renews it in the background. Freeing it
+/// or closing its client releases it. May be used from any number of threads at once.
 pub struct distkv_lock {
     lock: Slot<Lock>,
     fence: Fence,
@@ -90,7 +90,9 @@ pub extern "C" fn distkv_client_lock(
     wait_ms: u32,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    output(lock, &|| distkv_lock::new(guard::wait(|| acquire(client, name, ttl_ms, wait_ms))?))
+    output(lock, &|| {
+        distkv_lock::new(guard::wait(|| acquire(client, name, ttl_ms, wait_ms, ptr::null()))?)
+    })
 }
 
 /// Asynchronous form of distkv_client_lock, with the same arguments. Cancel the future to stop waiting; freeing it
@@ -104,7 +106,39 @@ pub extern "C" fn distkv_client_lock_async(
     ttl_ms: u64,
     wait_ms: u32,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| acquire(client, name, ttl_ms, wait_ms), distkv_lock::new)
+    distkv_future::begin(|| acquire(client, name, ttl_ms, wait_ms, ptr::null()), distkv_lock::new)
+}
+
+/// Like distkv_client_lock, with options. Since API version 10.
+///
+/// @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
+/// @return As distkv_client_lock.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_lock_with(
+    client: *const distkv_client,
+    name: distkv_slice,
+    ttl_ms: u64,
+    wait_ms: u32,
+    options: *const distkv_options,
+    lock: *mut *mut distkv_lock,
+) -> *mut distkv_error {
+    output(lock, &|| {
+        distkv_lock::new(guard::wait(|| acquire(client, name, ttl_ms, wait_ms, options))?)
+    })
+}
+
+/// Asynchronous form of distkv_client_lock_with, with the same arguments. Since API version 10.
+///
+/// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_lock_with_async(
+    client: *const distkv_client,
+    name: distkv_slice,
+    ttl_ms: u64,
+    wait_ms: u32,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| acquire(client, name, ttl_ms, wait_ms, options), distkv_lock::new)
 }
 
 fn acquire(
@@ -112,10 +146,12 @@ fn acquire(
     name: distkv_slice,
     ttl_ms: u64,
     wait_ms: u32,
+    options: *const distkv_options,
 ) -> Result<Op<Lock>> {
     let client = distkv_client::get(client)?;
     let name = bytes::copy(name, "name", KEY_BYTES)?;
-    Ok(client.lock(name, Duration::from_millis(ttl_ms), future::limit(wait_ms)))
+    let options = distkv_options::for_lock(options);
+    Ok(client.lock_with(name, Duration::from_millis(ttl_ms), future::limit(wait_ms), options))
 }
 
 /// Acquires a lock if it is free. `name` and `ttl_ms` are as for distkv_client_lock. Since API version 5.
@@ -130,7 +166,9 @@ pub extern "C" fn distkv_client_try_lock(
     ttl_ms: u64,
     lock: *mut *mut distkv_lock,
 ) -> *mut distkv_error {
-    output(lock, &|| distkv_lock::if_acquired(guard::wait(|| try_acquire(client, name, ttl_ms))?))
+    output(lock, &|| {
+        distkv_lock::if_acquired(guard::wait(|| try_acquire(client, name, ttl_ms, ptr::null()))?)
+    })
 }
 
 /// Asynchronous form of distkv_client_try_lock, with the same arguments. Since API version 5.
@@ -142,16 +180,55 @@ pub extern "C" fn distkv_client_try_lock_async(
     name: distkv_slice,
     ttl_ms: u64,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| try_acquire(client, name, ttl_ms), distkv_lock::if_acquired)
+    distkv_future::begin(
+        || try_acquire(client, name, ttl_ms, ptr::null()),
+        distkv_lock::if_acquired,
+    )
+}
+
+/// Like distkv_client_try_lock, with options. Since API version 10.
+///
+/// @param options Options (label, manual renewal), NULL for the defaults. Read during the call only.
+/// @return As distkv_client_try_lock.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_try_lock_with(
+    client: *const distkv_client,
+    name: distkv_slice,
+    ttl_ms: u64,
+    options: *const distkv_options,
+    lock: *mut *mut distkv_lock,
+) -> *mut distkv_error {
+    output(lock, &|| {
+        distkv_lock::if_acquired(guard::wait(|| try_acquire(client, name, ttl_ms, options))?)
+    })
+}
+
+/// Asynchronous form of distkv_client_try_lock_with, with the same arguments. Since API version 10.
+///
+/// @return A future, never NULL; distkv_future_get_lock returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_try_lock_with_async(
+    client: *const distkv_client,
+    name: distkv_slice,
+    ttl_ms: u64,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| try_acquire(client, name, ttl_ms, options), distkv_lock::if_acquired)
 }
 
 fn try_acquire(
     client: *const distkv_client,
     name: distkv_slice,
     ttl_ms: u64,
+    options: *const distkv_options,
 ) -> Result<Op<Option<Lock>>> {
     let client = distkv_client::get(client)?;
-    Ok(client.try_lock(bytes::copy(name, "name", KEY_BYTES)?, Duration::from_millis(ttl_ms)))
+    let options = distkv_options::for_lock(options);
+    Ok(client.try_lock_with(
+        bytes::copy(name, "name", KEY_BYTES)?,
+        Duration::from_millis(ttl_ms),
+        options,
+    ))
 }
 
 /// Takes the result of distkv_client_lock_async, distkv_client_try_lock_async or distkv_client_campaign_async.
@@ -252,6 +329,22 @@ pub extern "C" fn distkv_lock_wait_lost(
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_lock_wait_lost_async(lock: *const distkv_lock) -> *mut distkv_future {
     distkv_future::begin(|| Ok(distkv_lock::get(lock)?.lost()), Ok)
+}
+
+/// Restarts the TTL of a lock; see distkv_options_set_manual_renewal. Since API version 10.
+///
+/// @return As distkv_client_put; DISTKV_CONFLICT if the lock may have been lost.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_lock_renew(lock: *const distkv_lock) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_lock::get(lock)?.renew())))
+}
+
+/// Asynchronous form of distkv_lock_renew. Since API version 10.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_lock_renew_async(lock: *const distkv_lock) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_lock::get(lock)?.renew()), Ok)
 }
 
 /// Releases a lock, or resigns the leadership of an election. The handle must still be freed. Releasing twice is not

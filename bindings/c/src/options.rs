@@ -5,8 +5,8 @@ use std::ffi::c_char;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, Error, Expiry, Fence, Kind, LeaseId, NodeOptions, Rescale, Result, Retune,
-    ScanOptions, Setting, SettingScope, SettingType, Settings, WatchOptions,
+    CallOptions, Error, Expiry, Fence, Kind, LeaseId, LockOptions, NodeOptions, Rescale, Result,
+    Retune, ScanOptions, Setting, SettingScope, SettingType, Settings, WatchOptions,
 };
 
 use crate::error::distkv_error;
@@ -23,6 +23,7 @@ pub struct distkv_options {
     pub(crate) by_partition: bool,
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
+    pub(crate) lock: LockOptions,
     pub(crate) watch: WatchOptions,
     pub(crate) ttl: Option<Duration>,
     pub(crate) lease: Option<LeaseId>,

@@ -66,6 +66,23 @@ impl ClientHandle {
         call_unless_cancelled(cancel, start).await.map(Export::export)
     }
 
+    /// Implements `deletePrefixKeepingLocks` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn delete_prefix_keeping_locks(
+        &self,
+        prefix: Vec<u8>,
+        allow_all: bool,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<i64, CallError> {
+        let start = || {
+            let prefix = api::Bytes::from(prefix);
+            let options = options.options()?;
+            Ok(self.client.delete_prefix_keeping_locks(prefix, allow_all, options))
+        };
+        call_unless_cancelled(cancel, start).await.map(Export::export)
+    }
+
     /// Implements `status` of `Client`.
     #[uniffi::method(default(cancel = None))]
     pub async fn status(&self, cancel: Option<Arc<Cancel>>) -> Result<Status, CallError> {

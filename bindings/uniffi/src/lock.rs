@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvcore::api::{self, Lock};
+use kvcore::api::{self, Lock, LockOptions, Misuse};
 
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::client::{ClientHandle, Entry};
@@ -45,6 +45,19 @@ pub fn election_key(name: Vec<u8>) -> Vec<u8> {
     api::Fence::of_election(&name, 0).key.into()
 }
 
+/// Warns once that a write was given a null fence.
+#[uniffi::export]
+pub fn warn_of_null_fence() {
+    Misuse::NullFence.warn();
+}
+
+fn options(label: Option<String>, manual_renewal: bool) -> LockOptions {
+    let mut options = LockOptions::default();
+    options.label = label;
+    options.manual_renewal = manual_renewal;
+    options
+}
+
 /// An acquired lock or a won election. Freeing the handle releases it in the background.
 #[derive(uniffi::Object)]
 pub struct LockHandle(Lock);
@@ -67,6 +80,24 @@ impl LockHandle {
         call(cancel, || Ok(self.0.lost())).await
     }
 
+    /// Restarts the TTL.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn renew(&self, cancel: Option<Arc<Cancel>>) -> Result<(), CallError> {
+        call_unless_cancelled(cancel, || Ok(self.0.renew())).await
+    }
+
+    /// Marks the start of a block that ends the lock. Fails for a second block.
+    pub fn enter(&self) -> Result<(), CallError> {
+        Ok(guard(|| self.0.enter())?)
+    }
+
+    /// Warns once if the lock is still held. Called when the program drops its last reference.
+    pub fn warn_if_held(&self) {
+        if !self.0.is_lost() {
+            Misuse::DroppedLock.warn();
+        }
+    }
+
     /// Releases the lock; whether it was still held. It takes no `Cancel`, because cancelled tasks call it to clean up.
     pub async fn release(&self) -> Result<bool, CallError> {
         call(None, || Ok(self.0.release())).await
@@ -87,10 +118,13 @@ impl ClientHandle {
         name: Vec<u8>,
         ttl_ms: i64,
         wait_ms: Option<i64>,
+        label: Option<String>,
+        manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<LockHandle, CallError> {
         let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::time_if_any("wait", wait_ms)?);
-        let lock = || Ok(self.client.lock(name.into(), ttl, wait));
+        let options = options(label, manual_renewal);
+        let lock = || Ok(self.client.lock_with(name.into(), ttl, wait, options));
         Ok(LockHandle(call_unless_cancelled(cancel, lock).await?))
     }
 
@@ -100,9 +134,12 @@ impl ClientHandle {
         &self,
         name: Vec<u8>,
         ttl_ms: i64,
+        label: Option<String>,
+        manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<Option<Arc<LockHandle>>, CallError> {
-        let lock = || Ok(self.client.try_lock(name.into(), number::time("ttl", ttl_ms)?));
+        let (ttl, options) = (number::time("ttl", ttl_ms)?, options(label, manual_renewal));
+        let lock = || Ok(self.client.try_lock_with(name.into(), ttl, options));
         Ok(call_unless_cancelled(cancel, lock).await?.map(LockHandle).map(Arc::new))
     }
 
@@ -114,10 +151,13 @@ impl ClientHandle {
         value: Vec<u8>,
         ttl_ms: i64,
         wait_ms: Option<i64>,
+        manual_renewal: bool,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<LockHandle, CallError> {
         let (ttl, wait) = (number::time("ttl", ttl_ms)?, number::time_if_any("wait", wait_ms)?);
-        let campaign = || Ok(self.client.campaign(name.into(), value.into(), ttl, wait));
+        let options = options(None, manual_renewal);
+        let campaign =
+            || Ok(self.client.campaign_with(name.into(), value.into(), ttl, wait, options));
         Ok(LockHandle(call_unless_cancelled(cancel, campaign).await?))
     }
 

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kvcore::api::{
-    CallOptions, Client, Error, Expiry, Fence, Lease, Lock, Op, Result, Ttl, Watch, WatchOptions,
+    CallOptions, Client, Error, Expiry, Fence, Lease, LeaseOptions, Lock, LockOptions, Op, Result,
+    Ttl, Watch, WatchOptions,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -50,6 +51,11 @@ pub enum Coordination {
     Lease {
         handle: String,
         ttl_ms: u64,
+        #[serde(default)]
+        manual_renewal: bool,
+    },
+    Renew {
+        handle: String,
     },
     Revoke {
         handle: String,
@@ -59,11 +65,17 @@ pub enum Coordination {
         name: Data,
         ttl_ms: u64,
         wait_ms: Option<u64>,
+        label: Option<String>,
+        #[serde(default)]
+        manual_renewal: bool,
     },
     TryLock {
         handle: String,
         name: Data,
         ttl_ms: u64,
+        label: Option<String>,
+        #[serde(default)]
+        manual_renewal: bool,
     },
     Campaign {
         handle: String,
@@ -71,6 +83,8 @@ pub enum Coordination {
         value: Data,
         ttl_ms: u64,
         wait_ms: Option<u64>,
+        #[serde(default)]
+        manual_renewal: bool,
     },
     Leader {
         name: Data,
@@ -193,6 +207,13 @@ impl Handles {
     }
 }
 
+fn lock_options(label: Option<String>, manual_renewal: bool) -> LockOptions {
+    let mut options = LockOptions::default();
+    options.label = label;
+    options.manual_renewal = manual_renewal;
+    options
+}
+
 fn find<T: Clone>(named: &BTreeMap<String, T>, name: &str) -> Result<T> {
     named.get(name).cloned().ok_or_else(|| Error::internal("unknown handle").with("handle", name))
 }
@@ -240,21 +261,32 @@ impl Coordination {
                 let options = CallOptions { if_revision, ..defaults };
                 Call::of(client.set_ttl(key.0, ttl_ms.map(ms), options), value)
             }
-            Self::Lease { handle, ttl_ms } => {
-                Call::of(client.lease(ms(ttl_ms), defaults), move |lease| {
+            Self::Lease { handle, ttl_ms, manual_renewal } => {
+                let mut options = LeaseOptions::default();
+                options.manual_renewal = manual_renewal;
+                Call::of(client.lease_with(ms(ttl_ms), options), move |lease| {
                     shared.named().leases.insert(handle, lease);
                     value(())
                 })
             }
             Self::Revoke { handle } => Call::of(handles.lease(&handle)?.revoke(), value),
-            Self::Lock { handle, name, ttl_ms, wait_ms } => {
-                handles.keep_lock(handle, client.lock(name.0, ms(ttl_ms), wait_ms.map(ms)))
+            Self::Renew { handle } => match handles.lease(&handle) {
+                Ok(lease) => Call::of(lease.renew(), value),
+                Err(_) => Call::of(handles.lock(&handle)?.renew(), value),
+            },
+            Self::Lock { handle, name, ttl_ms, wait_ms, label, manual_renewal } => {
+                let options = lock_options(label, manual_renewal);
+                let op = client.lock_with(name.0, ms(ttl_ms), wait_ms.map(ms), options);
+                handles.keep_lock(handle, op)
             }
-            Self::TryLock { handle, name, ttl_ms } => {
-                handles.keep_lock(handle, client.try_lock(name.0, ms(ttl_ms)))
+            Self::TryLock { handle, name, ttl_ms, label, manual_renewal } => {
+                let options = lock_options(label, manual_renewal);
+                handles.keep_lock(handle, client.try_lock_with(name.0, ms(ttl_ms), options))
             }
-            Self::Campaign { handle, name, value, ttl_ms, wait_ms } => {
-                let op = client.campaign(name.0, value.0, ms(ttl_ms), wait_ms.map(ms));
+            Self::Campaign { handle, name, value, ttl_ms, wait_ms, manual_renewal } => {
+                let options = lock_options(None, manual_renewal);
+                let op =
+                    client.campaign_with(name.0, value.0, ms(ttl_ms), wait_ms.map(ms), options);
                 handles.keep_lock(handle, op)
             }
             Self::Leader { name } => Call::of(client.leader(name.0, defaults), |found| {

@@ -11,6 +11,7 @@ pub const NAMES: &[&str] = &[
     "increment",
     "count",
     "delete_prefix",
+    "delete_prefix_keeping_locks",
     "status",
     "members",
     "ring",
@@ -58,6 +59,12 @@ pub enum Declared {
         timeout_ms: Option<u64>,
     },
     DeletePrefix {
+        prefix: Data,
+        #[serde(default)]
+        allow_all: bool,
+        timeout_ms: Option<u64>,
+    },
+    DeletePrefixKeepingLocks {
         prefix: Data,
         #[serde(default)]
         allow_all: bool,
@@ -200,6 +207,11 @@ impl Declared {
                 let prefix = prefix.0;
                 let options = within(timeout_ms);
                 Call::of(client.delete_prefix(prefix, allow_all, options), value)
+            }
+            Declared::DeletePrefixKeepingLocks { prefix, allow_all, timeout_ms } => {
+                let prefix = prefix.0;
+                let options = within(timeout_ms);
+                Call::of(client.delete_prefix_keeping_locks(prefix, allow_all, options), value)
             }
             Declared::Status {} => Call::of(client.status(), value),
             Declared::Members {} => Call::of(client.members(), value),

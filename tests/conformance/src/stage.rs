@@ -137,8 +137,8 @@ impl Stage {
                 self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))
             }
             "put" | "delete" | "ttl" | "set_ttl" | "lease" | "revoke" | "lock" | "try_lock"
-            | "campaign" | "leader" | "release" | "is_lost" | "wait_lost" | "watch" | "observe"
-            | "events" | "unwatch" => {
+            | "campaign" | "leader" | "release" | "renew" | "is_lost" | "wait_lost" | "watch"
+            | "observe" | "events" | "unwatch" => {
                 let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
                 let verb: Coordination = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))

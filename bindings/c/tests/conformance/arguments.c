@@ -77,6 +77,8 @@ static const struct {
     {.name = "initial", .flag = distkv_options_set_initial},
     {.name = "mark_synced", .flag = distkv_options_set_mark_synced},
     {.name = "cursor", .slice = distkv_options_set_cursor},
+    {.name = "label", .text = distkv_options_set_label},
+    {.name = "manual_renewal", .flag = distkv_options_set_manual_renewal},
     {.name = "prefix", .slice = distkv_options_set_prefix},
     {.name = "start", .slice = distkv_options_set_start},
     {.name = "end", .slice = distkv_options_set_end},

@@ -25,6 +25,7 @@ static const struct verb verbs[] = {
     {"campaign", CLIENT, acquire, false},
     {"leader", CLIENT, leader, false},
     {"release", CLIENT, release, false},
+    {"renew", CLIENT, renew, false},
     {"is_lost", CLIENT, is_lost, false},
     {"wait_lost", CLIENT, wait_lost, false},
     {"watch", CLIENT, open_watch, false},

@@ -90,7 +90,16 @@ void acquire(struct call *call)
     uint64_t ttl = ttl_ms(call);
     uint32_t wait = is_try ? 0 : wait_ms(call);
     distkv_lock *lock = NULL;
-    if (ready(call)) {
+    bool has_options = call->with->child != NULL;
+    if (!ready(call)) {
+        return;
+    }
+    if (has_options) {
+        const distkv_options *options = call->options;
+        call->error = is_try        ? distkv_client_try_lock_with(call->client, name, ttl, options, &lock)
+                      : is_campaign ? distkv_client_campaign_with(call->client, name, value, ttl, wait, options, &lock)
+                                    : distkv_client_lock_with(call->client, name, ttl, wait, options, &lock);
+    } else {
         call->error = is_try        ? distkv_client_try_lock(call->client, name, ttl, &lock)
                       : is_campaign ? distkv_client_campaign(call->client, name, value, ttl, wait, &lock)
                                     : distkv_client_lock(call->client, name, ttl, wait, &lock);
@@ -119,6 +128,14 @@ void release(struct call *call)
     if (ready(call)) {
         call->error = distkv_lock_release(handle->lock, &held);
         call->value = cJSON_CreateBool(held);
+    }
+}
+
+void renew(struct call *call)
+{
+    const struct handle *handle = target(call, LEASE | LOCK);
+    if (ready(call)) {
+        call->error = handle->lease ? distkv_lease_renew(handle->lease) : distkv_lock_renew(handle->lock);
     }
 }
 

@@ -40,6 +40,19 @@ static void call_delete_prefix(struct call *call)
     }
 }
 
+static void call_delete_prefix_keeping_locks(struct call *call)
+{
+    distkv_slice prefix = bytes(call, "prefix");
+    bool allow_all = cJSON_IsTrue(argument(call, "allow_all"));
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_delete_prefix_keeping_locks_async(call->client, prefix, allow_all, call->options), take_count);
+    } else if (ready(call)) {
+        uint64_t result;
+        call->error = distkv_client_delete_prefix_keeping_locks(call->client, prefix, allow_all, call->options, &result);
+        keep_count(call, result);
+    }
+}
+
 static void call_status(struct call *call)
 {
     if (ready(call) && call->begun) {
@@ -341,6 +354,7 @@ const struct verb declared_verbs[] = {
     {"increment", CLIENT, call_increment, true},
     {"count", CLIENT, call_count, true},
     {"delete_prefix", CLIENT, call_delete_prefix, true},
+    {"delete_prefix_keeping_locks", CLIENT, call_delete_prefix_keeping_locks, true},
     {"status", CLIENT, call_status, true},
     {"members", CLIENT, call_members, true},
     {"ring", CLIENT, call_ring, true},

@@ -185,6 +185,7 @@ void revoke_lease(struct call *call);
 void acquire(struct call *call);
 void leader(struct call *call);
 void release(struct call *call);
+void renew(struct call *call);
 void is_lost(struct call *call);
 void wait_lost(struct call *call);
 void open_watch(struct call *call);

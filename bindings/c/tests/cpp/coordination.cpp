@@ -159,6 +159,20 @@ static void asynchronous_locks_and_watches(const distkv::client &client)
     CHECK(client.observe_async("async").get().value().begin()->revision() == leadership.token());
 }
 
+static void asynchronous_options_and_renewal(const distkv::client &client)
+{
+    const auto lock = client.lock_with_async("options", {10min, "nightly", true}).get().value();
+    CHECK(!client.try_lock_with_async("options", {}).get().value());
+    const std::string record(client.get("_locks/options").value().value_or(distkv::value()));
+    CHECK(record.find("nightly") != std::string::npos);
+    lock.renew_async().get().value();
+
+    const auto leadership = client.campaign_with_async("options", "me", {500ms, {}, true}).get().value();
+    const auto lease = client.lease_with_async({500ms, true}).get().value();
+    CHECK(leadership.wait_lost(1min).value() && lease.wait_lost(1min).value());
+    CHECK(lease.renew_async().get().error().code() == errc::not_found);
+}
+
 int main()
 try {
     distkv::node_options options;
@@ -171,6 +185,7 @@ try {
     a_loop_ends_on_close_and_throws_errors(node, client);
     asynchronous_ttls_and_leases(client);
     asynchronous_locks_and_watches(client);
+    asynchronous_options_and_renewal(client);
 } catch (const std::exception &error) {
     expect_failed(__FILE__, __LINE__, "exception", error.what());
 }

@@ -288,6 +288,14 @@ private:
                    [&] { return db.erase_prefix_async(prefix, allow_all, options); }, same<std::uint64_t>);
             return true;
         }
+        if (verb_ == "delete_prefix_keeping_locks") {
+            const auto prefix = with_.argument<std::string>("prefix");
+            const bool allow_all = with_.value_or("allow_all", false);
+            const auto options = with_.timeout();
+            either([&] { return db.erase_prefix_keeping_locks(prefix, allow_all, options); },
+                   [&] { return db.erase_prefix_keeping_locks_async(prefix, allow_all, options); }, same<std::uint64_t>);
+            return true;
+        }
         if (verb_ == "status") {
             with_.all_read();
             either([&] { return db.status_json(); },

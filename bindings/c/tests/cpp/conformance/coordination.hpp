@@ -38,6 +38,7 @@ public:
             {"campaign", &coordination::campaign},
             {"leader", &coordination::leader},
             {"release", &coordination::release},
+            {"renew", &coordination::renew},
             {"is_lost", &coordination::is_lost},
             {"wait_lost", &coordination::wait_lost},
             {"watch", &coordination::watch},
@@ -83,9 +84,10 @@ private:
 
     json lease()
     {
-        const auto time = ttl_ms();
+        distkv::lease_options options{ttl_ms()};
+        with_.read("manual_renewal", options.manual_renewal);
         const auto name = handle();
-        handles_.keep(name, client_.lease(time).value());
+        handles_.keep(name, client_.lease_with(options).value());
         return nullptr;
     }
     json revoke()
@@ -94,6 +96,13 @@ private:
         return nullptr;
     }
 
+    distkv::lock_options lock_options()
+    {
+        distkv::lock_options options{ttl_ms()};
+        with_.read("label", options.label);
+        with_.read("manual_renewal", options.manual_renewal);
+        return options;
+    }
     json acquired(const std::string &name, distkv::lock held)
     {
         json token = held.token();
@@ -103,28 +112,28 @@ private:
     json lock()
     {
         const auto name = text("name");
-        const auto time = ttl_ms();
+        const auto options = lock_options();
         distkv::time_limit wait;
         with_.read("wait_ms", wait);
         const auto kept_as = handle();
-        return acquired(kept_as, client_.lock(name, time, wait).value());
+        return acquired(kept_as, client_.lock_with(name, options, wait).value());
     }
     json try_lock()
     {
         const auto name = text("name");
-        const auto time = ttl_ms();
+        const auto options = lock_options();
         const auto kept_as = handle();
-        auto held = client_.try_lock(name, time).value();
+        auto held = client_.try_lock_with(name, options).value();
         return held ? acquired(kept_as, std::move(*held)) : json();
     }
     json campaign()
     {
         const auto name = text("name"), value = text("value");
-        const auto time = ttl_ms();
+        const auto options = lock_options();
         distkv::time_limit wait;
         with_.read("wait_ms", wait);
         const auto kept_as = handle();
-        return acquired(kept_as, client_.campaign(name, value, time, wait).value());
+        return acquired(kept_as, client_.campaign_with(name, value, options, wait).value());
     }
     json leader()
     {
@@ -135,11 +144,16 @@ private:
     json release() { return handles_.get<distkv::lock>(handle()).release().value(); }
 
     template <class Use>
-    bool on_lease_or_lock(Use use)
+    auto on_lease_or_lock(Use use)
     {
         const auto name = handle();
         const auto *leased = handles_.find<distkv::lease>(name);
         return leased != nullptr ? use(*leased) : use(handles_.get<distkv::lock>(name));
+    }
+    json renew()
+    {
+        on_lease_or_lock([](const auto &held) { held.renew().value(); });
+        return nullptr;
     }
     json is_lost()
     {

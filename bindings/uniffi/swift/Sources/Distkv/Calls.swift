@@ -40,7 +40,8 @@ extension Client {
     /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
     /// deleted. The timeout applies to each page.
     ///
-    /// An empty prefix deletes every key, and fails with `invalidArgument` unless `allowAll` is set.
+    /// An empty prefix deletes every key, and fails with `invalidArgument` unless `allowAll` is set. That
+    /// includes held locks, with a warning.
     @discardableResult
     public func deletePrefix(
         _ prefix: some DataConvertible,
@@ -52,6 +53,30 @@ extension Client {
         let options = CallOptions(changing: timeout)
         let result = try await call {
             try await self.handle.deletePrefix(prefix: prefix, allowAll: allowAll, options: options, cancel: $0)
+        }
+        return Int(result)
+    }
+
+    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+    /// atomic. The timeout applies to each page.
+    ///
+    /// An empty prefix fails with `invalidArgument` unless `allowAll` is set.
+    @discardableResult
+    public func deletePrefixKeepingLocks(
+        _ prefix: some DataConvertible,
+        allowAll: Bool = false,
+        timeout: Duration? = nil
+    ) async throws -> Int {
+        let prefix = prefix.data
+        try carry(prefix)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.deletePrefixKeepingLocks(
+                prefix: prefix,
+                allowAll: allowAll,
+                options: options,
+                cancel: $0
+            )
         }
         return Int(result)
     }

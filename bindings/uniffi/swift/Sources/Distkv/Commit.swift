@@ -69,16 +69,16 @@ extension Client {
     /// If a check fails, nothing is written, and the call throws a `conflict` whose `failedCheck` is the check's index.
     @discardableResult
     public func commit(checks: [Check], writes: [Change], timeout: Duration? = nil) async throws -> [Changed] {
-        try await commit(checks: checks, writes: writes.map(Write.init), fence: nil, timeout: timeout)
+        try await commit(checks: checks, writes: writes.map(Write.init), fence: NoFence(), timeout: timeout)
     }
 
     /// The same with writes that may expire. With a `fence`, it throws a `conflict` if that lock is lost.
     @discardableResult
     @_disfavoredOverload
     public func commit(
-        checks: [Check], writes: [Write], fence: (any FenceRef)? = nil, timeout: Duration? = nil
+        checks: [Check], writes: [Write], fence: (any FenceRef)? = NoFence(), timeout: Duration? = nil
     ) async throws -> [Changed] {
-        let (writes, fence) = (writes.map(\.native), fence?.fence.native)
+        let (writes, fence) = (writes.map(\.native), fenceArgument(fence))
         let written = writes.reduce(0) { $0 + $1.change.bytes }
         try carry(checks.reduce(written + (fence?.key.count ?? 0)) { $0 + $1.bytes })
         let checks = checks.map(\.native)

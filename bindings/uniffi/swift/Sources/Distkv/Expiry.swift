@@ -25,10 +25,10 @@ extension Client {
         ifAbsent: Bool = false,
         ttl: Duration? = nil,
         lease: (any LeaseRef)? = nil,
-        fence: (any FenceRef)? = nil,
+        fence: (any FenceRef)? = NoFence(),
         timeout: Duration? = nil
     ) async throws -> Int {
-        let (key, value, fence) = (key.data, value.data, fence?.fence.native)
+        let (key, value, fence) = (key.data, value.data, fenceArgument(fence))
         try carry(key, value, fence?.key)
         let expiry = Expiry(ttl: ttl, lease: lease)
         let options = CallOptions(changing: timeout, ifRevision: ifRevision, ifAbsent: ifAbsent)
@@ -44,7 +44,7 @@ extension Client {
     public func delete(
         _ key: some DataConvertible, ifRevision: Int? = nil, fence: (any FenceRef)?, timeout: Duration? = nil
     ) async throws -> Bool {
-        let (key, fence) = (key.data, fence?.fence.native)
+        let (key, fence) = (key.data, fenceArgument(fence))
         try carry(key, fence?.key)
         let options = CallOptions(changing: timeout, ifRevision: ifRevision)
         return try await call { try await self.handle.deleteWith(key: key, fence: fence, options: options, cancel: $0) }

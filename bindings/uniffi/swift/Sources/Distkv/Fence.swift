@@ -39,3 +39,22 @@ public struct Fence: FenceRef, Hashable, Codable {
 
     var native: DistkvFFI.Fence { .init(key: key, token: Int64(token)) }
 }
+
+/// The default of `fence` arguments: the write is not fenced. Unlike `nil`, which may come from a failed `tryLock`, it
+/// causes no warning.
+public struct NoFence: FenceRef {
+    /// Creates the value.
+    public init() {}
+
+    /// An empty fence, which no write accepts.
+    public var fence: Fence { Fence(key: Data(), token: 0) }
+}
+
+func fenceArgument(_ given: (any FenceRef)?) -> DistkvFFI.Fence? {
+    guard let given else {
+        warnOfNullFence()
+        return nil
+    }
+    if given is NoFence { return nil }
+    return given.fence.native
+}

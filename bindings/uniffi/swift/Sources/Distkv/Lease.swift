@@ -20,7 +20,7 @@ public struct LeaseID: LeaseRef, Hashable, Codable {
 }
 
 /// A lease, whose keys are deleted when it ends. It is renewed in the background until it is revoked or its client is
-/// closed. Dropping the last reference revokes it in the background.
+/// closed. Dropping the last reference revokes it in the background, with a warning.
 public final class Lease: LeaseRef {
     public let id: LeaseID
     /// How long the lease lasts without a renewal.
@@ -36,8 +36,17 @@ public final class Lease: LeaseRef {
         self.client = client
     }
 
+    deinit {
+        handle.warnIfHeld()
+    }
+
     /// Whether the lease may have ended: it was not renewed for a whole `ttl`, was revoked, or its client was closed.
     public var isLost: Bool { handle.isLost() }
+
+    /// Restarts the TTL, as `manualRenewal` requires. Throws `notFound` if the lease may be lost.
+    public func renew() async throws {
+        try await call { try await self.handle.renew(cancel: $0) }
+    }
 
     /// Suspends until `isLost` is true.
     public func awaitLoss() async throws {
@@ -52,10 +61,15 @@ public final class Lease: LeaseRef {
 
 extension Client {
     /// Grants a lease, which is renewed in the background. `ttl` is at least 100 ms.
-    public func lease(ttl: Duration = .seconds(10), timeout: Duration? = nil) async throws -> Lease {
+    ///
+    /// With `manualRenewal`, only `Lease.renew` renews it, so a holder that hangs loses it.
+    public func lease(
+        ttl: Duration = .seconds(10), timeout: Duration? = nil, manualRenewal: Bool = false
+    ) async throws -> Lease {
         let options = CallOptions(changing: timeout)
         let lease = try await call {
-            try await self.handle.lease(ttlMs: ttl.milliseconds, options: options, cancel: $0)
+            try await self.handle.lease(
+                ttlMs: ttl.milliseconds, manualRenewal: manualRenewal, options: options, cancel: $0)
         }
         return Lease(lease, self)
     }
@@ -65,10 +79,11 @@ extension Client {
     public func withLease<T: Sendable>(
         ttl: Duration = .seconds(10),
         timeout: Duration? = nil,
+        manualRenewal: Bool = false,
         isolation: isolated (any Actor)? = #isolation,
         _ body: (Lease) async throws -> T
     ) async throws -> T {
-        let lease = try await lease(ttl: ttl, timeout: timeout)
+        let lease = try await lease(ttl: ttl, timeout: timeout, manualRenewal: manualRenewal)
         let result: T
         do {
             result = try await body(lease)

@@ -1,8 +1,8 @@
 internal import DistkvFFI
 import Foundation
 
-/// An acquired lock or a won election. It is renewed in the background until it is released or its client is closed.
-/// Dropping the last reference releases it in the background.
+/// An acquired lock or a won election. By default it is renewed in the background. Closing its client releases it.
+/// Dropping the last reference releases it in the background, with a warning.
 ///
 /// Pass it as the `fence` of writes that must fail once it is lost.
 public final class Lock: FenceRef {
@@ -18,11 +18,20 @@ public final class Lock: FenceRef {
         self.client = client
     }
 
+    deinit {
+        handle.warnIfHeld()
+    }
+
     /// The fencing token, which is greater than that of every earlier holder.
     public var token: Int { fence.token }
 
     /// Whether the lock may be lost: it was not renewed for a whole TTL, was released, or its client was closed.
     public var isLost: Bool { handle.isLost() }
+
+    /// Restarts the TTL, as `manualRenewal` requires. Throws a `conflict` if the lock may be lost.
+    public func renew() async throws {
+        try await call { try await self.handle.renew(cancel: $0) }
+    }
 
     /// Suspends until `isLost` is true.
     public func awaitLoss() async throws {
@@ -41,22 +50,33 @@ extension Client {
     ///
     /// `ttl` is how long the lock outlives a holder that has failed, and at least 100 ms. After `wait` the call throws
     /// a `conflict`; by default it waits indefinitely.
+    ///
+    /// `label` is up to 256 bytes that describe the holder to callers whose wait times out. With `manualRenewal`, only
+    /// `Lock.renew` renews the lock, so a holder that hangs loses it.
     public func lock(
-        _ name: some DataConvertible, ttl: Duration = .seconds(10), wait: Duration? = nil
+        _ name: some DataConvertible, ttl: Duration = .seconds(10), wait: Duration? = nil, label: String? = nil,
+        manualRenewal: Bool = false
     ) async throws -> Lock {
         let name = name.data
-        try carry(name)
+        try carry(name, label?.data)
         let lock = try await call {
-            try await self.handle.lock(name: name, ttlMs: ttl.milliseconds, waitMs: wait?.milliseconds, cancel: $0)
+            try await self.handle.lock(
+                name: name, ttlMs: ttl.milliseconds, waitMs: wait?.milliseconds, label: label,
+                manualRenewal: manualRenewal, cancel: $0)
         }
         return Lock(lock, self)
     }
 
     /// Acquires a lock if it is free; otherwise returns `nil`.
-    public func tryLock(_ name: some DataConvertible, ttl: Duration = .seconds(10)) async throws -> Lock? {
+    public func tryLock(
+        _ name: some DataConvertible, ttl: Duration = .seconds(10), label: String? = nil, manualRenewal: Bool = false
+    ) async throws -> Lock? {
         let name = name.data
-        try carry(name)
-        let lock = try await call { try await self.handle.tryLock(name: name, ttlMs: ttl.milliseconds, cancel: $0) }
+        try carry(name, label?.data)
+        let lock = try await call {
+            try await self.handle.tryLock(
+                name: name, ttlMs: ttl.milliseconds, label: label, manualRenewal: manualRenewal, cancel: $0)
+        }
         return lock.map { Lock($0, self) }
     }
 
@@ -68,10 +88,12 @@ extension Client {
         _ name: some DataConvertible,
         ttl: Duration = .seconds(10),
         wait: Duration? = nil,
+        label: String? = nil,
+        manualRenewal: Bool = false,
         isolation: isolated (any Actor)? = #isolation,
         _ body: (Lock) async throws -> T
     ) async throws -> T {
-        let lock = try await lock(name, ttl: ttl, wait: wait)
+        let lock = try await lock(name, ttl: ttl, wait: wait, label: label, manualRenewal: manualRenewal)
         let result: T
         do {
             result = try await body(lock)
@@ -86,13 +108,14 @@ extension Client {
     /// Suspends until elected, and publishes `value` as the leader's. `Lock.release` resigns. Otherwise like `lock`.
     public func campaign(
         _ name: some DataConvertible, _ value: some DataConvertible, ttl: Duration = .seconds(10),
-        wait: Duration? = nil
+        wait: Duration? = nil, manualRenewal: Bool = false
     ) async throws -> Lock {
         let (name, value) = (name.data, value.data)
         try carry(name, value)
         let lock = try await call {
             try await self.handle.campaign(
-                name: name, value: value, ttlMs: ttl.milliseconds, waitMs: wait?.milliseconds, cancel: $0)
+                name: name, value: value, ttlMs: ttl.milliseconds, waitMs: wait?.milliseconds,
+                manualRenewal: manualRenewal, cancel: $0)
         }
         return Lock(lock, self)
     }

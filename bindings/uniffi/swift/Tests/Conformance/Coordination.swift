@@ -51,18 +51,24 @@ extension Client {
         switch verb {
         case "lease":
             let ttl = try with.need("ttl_ms", with.time("ttl_ms"))
-            return { try await self.lease(ttl: ttl) }
+            let manual = try with.bool("manual_renewal") ?? false
+            return { try await self.lease(ttl: ttl, manualRenewal: manual) }
         case "lock":
             let (name, ttl) = (try with.required("name"), try with.need("ttl_ms", with.time("ttl_ms")))
             let wait = try with.time("wait_ms")
-            return { try await self.lock(name, ttl: ttl, wait: wait) }
+            let (label, manual) = (try with.text("label"), try with.bool("manual_renewal") ?? false)
+            return { try await self.lock(name, ttl: ttl, wait: wait, label: label, manualRenewal: manual) }
         case "try_lock":
             let (name, ttl) = (try with.required("name"), try with.need("ttl_ms", with.time("ttl_ms")))
-            return { try await self.tryLock(name, ttl: ttl).map { $0 as any Sendable } }
+            let (label, manual) = (try with.text("label"), try with.bool("manual_renewal") ?? false)
+            return {
+                try await self.tryLock(name, ttl: ttl, label: label, manualRenewal: manual).map { $0 as any Sendable }
+            }
         case "campaign":
             let (name, ttl) = (try with.required("name"), try with.need("ttl_ms", with.time("ttl_ms")))
             let (value, wait) = (try with.required("value"), try with.time("wait_ms"))
-            return { try await self.campaign(name, value, ttl: ttl, wait: wait) }
+            let manual = try with.bool("manual_renewal") ?? false
+            return { try await self.campaign(name, value, ttl: ttl, wait: wait, manualRenewal: manual) }
         case "observe":
             let name = try with.required("name")
             return { try await self.observe(name) }

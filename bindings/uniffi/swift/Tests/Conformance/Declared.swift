@@ -54,6 +54,20 @@ extension Client {
                 let result: Any = try await self.deletePrefix(prefix, allowAll: allowAll, timeout: timeout)
                 return .result(result)
             }
+        case "delete_prefix_keeping_locks":
+            let prefix = try given.need("prefix", given.bytes("prefix"))
+            let allowAll = try given.bool("allow_all") ?? false
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.deletePrefixKeepingLocks(prefix)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.deletePrefixKeepingLocks(prefix, allowAll: allowAll, timeout: timeout)
+                return .result(result)
+            }
         case "status":
             return {
                 let result: Any = try await self.status()

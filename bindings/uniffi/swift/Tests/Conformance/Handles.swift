@@ -56,7 +56,8 @@ final class Handles: @unchecked Sendable {
 
     /// The call of a script on a handle; `nil` for other operations.
     func call(_ verb: String, _ with: inout Arguments) throws -> Call? {
-        guard ["revoke", "release", "is_lost", "wait_lost", "events", "unwatch"].contains(verb) else { return nil }
+        let verbs = ["revoke", "release", "renew", "is_lost", "wait_lost", "events", "unwatch"]
+        guard verbs.contains(verb) else { return nil }
         let name = try with.need("handle", with.text("handle"))
         switch (verb, try find(name, (any Sendable).self)) {
         case ("revoke", let lease as Lease):
@@ -65,6 +66,8 @@ final class Handles: @unchecked Sendable {
                 return .nothing
             }
         case ("release", let lock as Lock): return { .result(try await lock.release()) }
+        case ("renew", let lease as Lease): return waiting { try await lease.renew() }
+        case ("renew", let lock as Lock): return waiting { try await lock.renew() }
         case ("is_lost", let lease as Lease): return { .result(lease.isLost) }
         case ("is_lost", let lock as Lock): return { .result(lock.isLost) }
         case ("wait_lost", let lease as Lease): return waiting { try await lease.awaitLoss() }

@@ -287,7 +287,7 @@ public class Client internal constructor(
      * If a check fails, nothing is written, and [DistkvException.Conflict.failedCheck] is its index.
      */
     public suspend fun commit(checks: Iterable<Check>, writes: Iterable<Change>, timeout: Duration? = null): List<Changed> =
-        commit(checks, writes, timeout, fence = null)
+        commit(checks, writes, timeout, fence = NO_FENCE)
 
     // BEGIN GENERATED: kotlin_client
 
@@ -333,7 +333,7 @@ public class Client internal constructor(
      * deleted. The timeout applies to each page.
      *
      * An empty prefix deletes every key, and fails with [DistkvException.InvalidArgument] unless `allowAll` is
-     * set.
+     * set. That includes held locks, with a warning.
      */
     public suspend fun deletePrefix(
         prefix: ByteArray,
@@ -346,6 +346,24 @@ public class Client internal constructor(
     /** The same for text. */
     public suspend fun deletePrefix(prefix: String, allowAll: Boolean = false, timeout: Duration? = null): Long =
         deletePrefix(prefix.utf8(), allowAll, timeout)
+
+    /**
+     * Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+     * atomic. The timeout applies to each page.
+     *
+     * An empty prefix fails with [DistkvException.InvalidArgument] unless `allowAll` is set.
+     */
+    public suspend fun deletePrefixKeepingLocks(
+        prefix: ByteArray,
+        allowAll: Boolean = false,
+        timeout: Duration? = null,
+    ): Long = unlessCancelled {
+        handle.deletePrefixKeepingLocks(prefix, allowAll, changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun deletePrefixKeepingLocks(prefix: String, allowAll: Boolean = false, timeout: Duration? = null): Long =
+        deletePrefixKeepingLocks(prefix.utf8(), allowAll, timeout)
 
     /**
      * Returns the status of the responding node and its cluster.

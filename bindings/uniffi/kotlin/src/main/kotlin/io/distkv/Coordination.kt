@@ -72,9 +72,9 @@ public sealed class Coordination {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
     ): Long = unlessCancelled {
-        handle.putWith(key, value, expiry(ttl, lease), fence?.toNative(), changing(timeout, ifRevision, ifAbsent))
+        handle.putWith(key, value, expiry(ttl, lease), fenceArgument(fence), changing(timeout, ifRevision, ifAbsent))
     }
 
     /** The same for text. */
@@ -86,7 +86,7 @@ public sealed class Coordination {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
     ): Long = put(key.utf8(), value.utf8(), ifRevision, ifAbsent, timeout, ttl, lease, fence)
 
     /** The same for text. */
@@ -98,7 +98,7 @@ public sealed class Coordination {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
     ): Long = put(key.utf8(), value, ifRevision, ifAbsent, timeout, ttl, lease, fence)
 
     /** The same for text. */
@@ -110,7 +110,7 @@ public sealed class Coordination {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
     ): Long = put(key, value.utf8(), ifRevision, ifAbsent, timeout, ttl, lease, fence)
 
     /** Removes a key while the lock of [fence] is held, and returns whether it existed. */
@@ -118,15 +118,15 @@ public sealed class Coordination {
         key: ByteArray,
         ifRevision: Long? = null,
         timeout: Duration? = null,
-        fence: FenceRef? = null,
-    ): Boolean = unlessCancelled { handle.deleteWith(key, fence?.toNative(), changing(timeout, ifRevision)) }
+        fence: FenceRef? = NO_FENCE,
+    ): Boolean = unlessCancelled { handle.deleteWith(key, fenceArgument(fence), changing(timeout, ifRevision)) }
 
     /** The same for text. */
     public suspend fun delete(
         key: String,
         ifRevision: Long? = null,
         timeout: Duration? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
     ): Boolean = delete(key.utf8(), ifRevision, timeout, fence)
 
     /** Applies all [writes] atomically if all [checks] hold and the lock of [fence] is held. */
@@ -134,9 +134,9 @@ public sealed class Coordination {
         checks: Iterable<Check>,
         writes: Iterable<Change>,
         timeout: Duration? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
     ): List<Changed> = unlessCancelled {
-        handle.commit(checks.map(Check::native), writes.map(Change::toWrite), fence?.toNative(), changing(timeout))
+        handle.commit(checks.map(Check::native), writes.map(Change::toWrite), fenceArgument(fence), changing(timeout))
     }.map { it.orThrow() }
 
     /** The expiry of a key; `null` if the key is absent. */
@@ -156,11 +156,23 @@ public sealed class Coordination {
 
     /** Grants a lease, which is renewed in the background. [ttl] is at least 100 ms. */
     public suspend fun lease(ttl: Duration = DEFAULT_TTL, timeout: Duration? = null): Lease =
-        Lease(acquired { handle.lease(ttl.milliseconds(), changing(timeout), it) }, this).also(held::add)
+        lease(ttl, timeout, manualRenewal = false)
+
+    /** With [manualRenewal], only [Lease.renew] renews the lease, so a holder that hangs loses it. */
+    public suspend fun lease(ttl: Duration = DEFAULT_TTL, timeout: Duration? = null, manualRenewal: Boolean = false): Lease =
+        Lease(acquired { handle.lease(ttl.milliseconds(), manualRenewal, changing(timeout), it) }, this).also(held::add)
 
     /** Runs [body] with a new [lease], and revokes that when [body] returns, throws or is cancelled. */
     public suspend fun <T> withLease(ttl: Duration = DEFAULT_TTL, timeout: Duration? = null, body: suspend (Lease) -> T): T =
         lease(ttl, timeout).useSuspending(Lease::revoke, body)
+
+    /** The same with the option of [lease]. */
+    public suspend fun <T> withLease(
+        ttl: Duration = DEFAULT_TTL,
+        timeout: Duration? = null,
+        manualRenewal: Boolean = false,
+        body: suspend (Lease) -> T,
+    ): T = lease(ttl, timeout, manualRenewal).useSuspending(Lease::revoke, body)
 
     /** Ends a lease of any process and deletes its keys. It is idempotent. */
     public suspend fun revokeLease(id: LeaseId, timeout: Duration? = null): Unit =
@@ -173,18 +185,56 @@ public sealed class Coordination {
      * @param wait throw [DistkvException.Conflict] after this time; `null` waits indefinitely.
      */
     public suspend fun lock(name: ByteArray, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
-        hold(acquired { handle.lock(name, ttl.milliseconds(), wait?.milliseconds(), it) })
+        lock(name, ttl, wait, label = null)
 
     /** The same for text. */
     public suspend fun lock(name: String, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
         lock(name.utf8(), ttl, wait)
 
+    /**
+     * The same with options.
+     *
+     * @param label up to 256 bytes that describe the holder to callers whose wait times out.
+     * @param manualRenewal only [Lock.renew] renews the lock, so a holder that hangs loses it.
+     */
+    public suspend fun lock(
+        name: ByteArray,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration? = null,
+        label: String? = null,
+        manualRenewal: Boolean = false,
+    ): Lock = hold(acquired { handle.lock(name, ttl.milliseconds(), wait?.milliseconds(), label, manualRenewal, it) })
+
+    /** The same for text. */
+    public suspend fun lock(
+        name: String,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration? = null,
+        label: String? = null,
+        manualRenewal: Boolean = false,
+    ): Lock = lock(name.utf8(), ttl, wait, label, manualRenewal)
+
     /** Acquires a lock if it is free; otherwise returns `null`. */
-    public suspend fun tryLock(name: ByteArray, ttl: Duration = DEFAULT_TTL): Lock? =
-        acquired { handle.tryLock(name, ttl.milliseconds(), it) }?.let(::hold)
+    public suspend fun tryLock(name: ByteArray, ttl: Duration = DEFAULT_TTL): Lock? = tryLock(name, ttl, label = null)
 
     /** The same for text. */
     public suspend fun tryLock(name: String, ttl: Duration = DEFAULT_TTL): Lock? = tryLock(name.utf8(), ttl)
+
+    /** The same with the options of [lock]. */
+    public suspend fun tryLock(
+        name: ByteArray,
+        ttl: Duration = DEFAULT_TTL,
+        label: String? = null,
+        manualRenewal: Boolean = false,
+    ): Lock? = acquired { handle.tryLock(name, ttl.milliseconds(), label, manualRenewal, it) }?.let(::hold)
+
+    /** The same for text. */
+    public suspend fun tryLock(
+        name: String,
+        ttl: Duration = DEFAULT_TTL,
+        label: String? = null,
+        manualRenewal: Boolean = false,
+    ): Lock? = tryLock(name.utf8(), ttl, label, manualRenewal)
 
     /**
      * Runs [body] with a [lock], and releases that when [body] returns, throws or is cancelled.
@@ -206,9 +256,29 @@ public sealed class Coordination {
         body: suspend (Lock) -> T,
     ): T = withLock(name.utf8(), ttl, wait, body)
 
+    /** The same with the options of [lock]. */
+    public suspend fun <T> withLock(
+        name: ByteArray,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration? = null,
+        label: String? = null,
+        manualRenewal: Boolean = false,
+        body: suspend (Lock) -> T,
+    ): T = lock(name, ttl, wait, label, manualRenewal).useSuspending(Lock::release, body)
+
+    /** The same for text. */
+    public suspend fun <T> withLock(
+        name: String,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration? = null,
+        label: String? = null,
+        manualRenewal: Boolean = false,
+        body: suspend (Lock) -> T,
+    ): T = withLock(name.utf8(), ttl, wait, label, manualRenewal, body)
+
     /** Suspends until elected, and publishes [value] as the leader's. [Lock.release] resigns. Otherwise like [lock]. */
     public suspend fun campaign(name: ByteArray, value: ByteArray, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
-        hold(acquired { handle.campaign(name, value, ttl.milliseconds(), wait?.milliseconds(), it) })
+        campaign(name, value, ttl, wait, manualRenewal = false)
 
     /** The same for text. */
     public suspend fun campaign(name: String, value: String, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
@@ -221,6 +291,24 @@ public sealed class Coordination {
     /** The same for text. */
     public suspend fun campaign(name: ByteArray, value: String, ttl: Duration = DEFAULT_TTL, wait: Duration? = null): Lock =
         campaign(name, value.utf8(), ttl, wait)
+
+    /** The same with [manualRenewal], as for [lock]. */
+    public suspend fun campaign(
+        name: ByteArray,
+        value: ByteArray,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration? = null,
+        manualRenewal: Boolean = false,
+    ): Lock = hold(acquired { handle.campaign(name, value, ttl.milliseconds(), wait?.milliseconds(), manualRenewal, it) })
+
+    /** The same for text. */
+    public suspend fun campaign(
+        name: String,
+        value: String,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration? = null,
+        manualRenewal: Boolean = false,
+    ): Lock = campaign(name.utf8(), value.utf8(), ttl, wait, manualRenewal)
 
     /** The value of an election's leader, with its token as the revision; `null` if there is no leader. */
     public suspend fun leader(name: ByteArray, timeout: Duration? = null): Entry? =

@@ -3,6 +3,9 @@ package io.distkv
 import io.distkv.ffi.LeaseHandle
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.withContext
+import kotlin.contracts.ExperimentalContracts
+import kotlin.contracts.InvocationKind
+import kotlin.contracts.contract
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.milliseconds
 
@@ -41,6 +44,19 @@ public class Lease internal constructor(private val handle: LeaseHandle, private
         client.held.remove(this)
         withContext(NonCancellable) { awaited { handle.revoke() } }
     }
+
+    /** Restarts the TTL, as `manualRenewal` requires. Throws [DistkvException.NotFound] if the lease may be lost. */
+    public suspend fun renew(): Unit = unlessCancelled { handle.renew() }
+
+    /** Runs [block] and closes the lease. Throws [DistkvException.InvalidArgument] if it was used or revoked before. */
+    @OptIn(ExperimentalContracts::class)
+    public inline fun <R> use(block: (Lease) -> R): R {
+        contract { callsInPlace(block, InvocationKind.EXACTLY_ONCE) }
+        return enter().use { block(this) }
+    }
+
+    @PublishedApi
+    internal fun enter(): AutoCloseable = apply { native { handle.enter() } }
 
     /** Like [revoke], but blocks the thread. */
     override fun close() {

@@ -3,9 +3,12 @@ package io.distkv
 import io.distkv.ffi.LockHandle
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.withContext
+import kotlin.contracts.ExperimentalContracts
+import kotlin.contracts.InvocationKind
+import kotlin.contracts.contract
 
 /**
- * An acquired lock or a won election. It is renewed in the background until it is released or its client is closed.
+ * An acquired lock or a won election. By default it is renewed in the background. Closing its client releases it.
  *
  * Pass it as the `fence` of writes that must fail once it is lost. Coroutines and threads may share it.
  */
@@ -28,6 +31,19 @@ public class Lock internal constructor(private val handle: LockHandle, private v
         client.held.remove(this)
         return withContext(NonCancellable) { awaited { handle.release() } }
     }
+
+    /** Restarts the TTL, as `manualRenewal` requires. Throws [DistkvException.Conflict] if the lock may be lost. */
+    public suspend fun renew(): Unit = unlessCancelled { handle.renew() }
+
+    /** Runs [block] and closes the lock. Throws [DistkvException.InvalidArgument] if it was used or released before. */
+    @OptIn(ExperimentalContracts::class)
+    public inline fun <R> use(block: (Lock) -> R): R {
+        contract { callsInPlace(block, InvocationKind.EXACTLY_ONCE) }
+        return enter().use { block(this) }
+    }
+
+    @PublishedApi
+    internal fun enter(): AutoCloseable = apply { native { handle.enter() } }
 
     /** Like [release], but blocks the thread. */
     override fun close() {

@@ -23,6 +23,7 @@ import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.TestInstance
 import org.junit.jupiter.api.assertThrows
 import java.lang.ref.WeakReference
+import java.util.logging.Logger
 import kotlin.time.Duration
 import kotlin.time.Duration.Companion.minutes
 import kotlin.time.Duration.Companion.seconds
@@ -120,6 +121,29 @@ class CoordinationTest {
     fun `use ends a lock and a lease before it returns`(): Unit = test {
         db.lock("used", ttl).use { lock -> db.lease(ttl).use { db.put("used", "1", lease = it, fence = lock) } }
         assertEquals(listOf(null, null), db.getMany(listOf("used", "_locks/used")))
+    }
+
+    @Test
+    fun `a lock or a lease serves one use block`(): Unit = test {
+        val lock = db.lock("reused", ttl, label = "test")
+        val lease = db.lease(ttl, manualRenewal = true)
+        lock.use {
+            assertThrows<DistkvException.InvalidArgument> { lock.use { } }
+            assertFalse(lock.isLost)
+        }
+        lease.use { it.renew() }
+        assertThrows<DistkvException.InvalidArgument> { lock.use { } }
+        assertThrows<DistkvException.InvalidArgument> { lease.use { } }
+    }
+
+    @Test
+    fun `a failed tryLock as the fence warns`(): Unit = test {
+        val warning = CompletableDeferred<String>()
+        val logger = Logger.getLogger("distkv.usage")
+        logger.setFilter { !warning.complete(it.message) }
+        db.withLock("tried", ttl, manualRenewal = true) { db.put("tried", "1", fence = db.tryLock("tried")) }
+        assertTrue("not fenced" in warning.await())
+        logger.filter = null
     }
 
     @Test

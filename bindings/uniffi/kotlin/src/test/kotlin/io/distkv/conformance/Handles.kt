@@ -40,7 +40,7 @@ class Handles : AutoCloseable {
             (handle as? Lock)?.token
         }
 
-        "revoke", "release", "is_lost" -> begin(find(arguments["handle"]), verb, arguments - "handle")
+        "revoke", "release", "renew", "is_lost" -> begin(find(arguments["handle"]), verb, arguments - "handle")
 
         "wait_lost" -> inTime { begin(find(arguments["handle"]), "await_loss", arguments - "handle") }
 

@@ -44,7 +44,7 @@ suspend fun begin(handle: Any, verb: String, arguments: Map<String, Any?>): Any?
         .filter { method -> method.annotations.none { it is Deprecated } }
         .minWithOrNull(
             compareBy(
-                { method -> method.valueParameters.count { "String" in it.type.toString() } },
+                { method -> method.valueParameters.count { it.name != "label" && "String" in it.type.toString() } },
                 { method -> -method.valueParameters.count { it.name in passed } },
                 { method -> method.valueParameters.size },
             ),
