@@ -44,6 +44,7 @@ from ._errors import (
     WrongClusterError,
 )
 from ._map import Map
+from ._mutex import Mutex
 from ._native import (
     Check,
     Client,
@@ -128,6 +129,7 @@ __all__ = [
     "Lease",
     "Lock",
     "Map",
+    "Mutex",
     "Newcomer",
     "Node",
     "NotFoundError",

@@ -57,8 +57,19 @@ class ForwardedMethods:
         """Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
         deleted. The timeout applies to each page.
 
-        An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set."""
+        An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set. That
+        includes held locks, with a warning."""
         result: int = await self._client.delete_prefix(prefix, allow_all=allow_all, timeout=timeout)
+        return result
+
+    async def delete_prefix_keeping_locks(
+        self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None
+    ) -> int:
+        """Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+        atomic. The timeout applies to each page.
+
+        An empty prefix fails with InvalidArgumentError unless `allow_all` is set."""
+        result: int = await self._client.delete_prefix_keeping_locks(prefix, allow_all=allow_all, timeout=timeout)
         return result
 
     async def status(self) -> Status:

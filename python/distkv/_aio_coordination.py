@@ -101,6 +101,13 @@ class _Renewed:
         self._native = native
         self._end = end
 
+    def __del__(self) -> None:
+        self._native._warn_if_held()
+
+    async def renew(self) -> None:
+        """Restarts the TTL. ConflictError for a lock, or NotFoundError for a lease, that may have been lost."""
+        await self._native.renew()
+
     @property
     def lost(self) -> bool:
         """Whether it may have ended. Once true, it stays true."""
@@ -191,6 +198,7 @@ class Pending(Coroutine[Any, Any, _Handle]):
             return wrap(await start())
 
         self._coroutine = opened()
+        self._entered = False
 
     def send(self, value: Any, /) -> Any:
         return self._coroutine.send(value)
@@ -205,7 +213,14 @@ class Pending(Coroutine[Any, Any, _Handle]):
         return self._coroutine.__await__()
 
     async def __aenter__(self) -> _Handle:
+        if self._entered:
+            raise RuntimeError(
+                "this call was already used in a block; make a new call for each block, "
+                "or use distkv.aio.Mutex for a reusable lock"
+            )
+        self._entered = True
         self._handle = await self._coroutine
+        await self._handle.__aenter__()
         return self._handle
 
     async def __aexit__(self, *exception: Any) -> None:
@@ -254,28 +269,50 @@ class CoordinationMethods:
         """Gives a key a new TTL, or with None removes its TTL. Returns whether the key exists."""
         return cast(bool, await self._client.set_ttl(key, ttl, if_revision=if_revision, timeout=timeout))
 
-    def lease(self, ttl: Duration = 10.0, *, timeout: Duration | None = None) -> Pending[Lease]:
+    def lease(
+        self, ttl: Duration = 10.0, *, timeout: Duration | None = None, manual_renewal: bool = False
+    ) -> Pending[Lease]:
         """Creates a `Lease`. Use `await` or `async with`."""
-        return Pending(Lease, lambda: self._client.lease(ttl, timeout=timeout))
+        return Pending(Lease, lambda: self._client.lease(ttl, timeout=timeout, manual_renewal=manual_renewal))
 
     async def revoke_lease(self, lease: _Lease, *, timeout: Duration | None = None) -> None:
         """Revokes a lease of any process, given its id, and waits until its keys are deleted."""
         await self._client.revoke_lease(lease, timeout=timeout)
 
-    def lock(self, name: _Bytes, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Pending[Lock]:
+    def lock(
+        self,
+        name: _Bytes,
+        *,
+        ttl: Duration = 10.0,
+        timeout: Duration | None = None,
+        label: str | None = None,
+        manual_renewal: bool = False,
+    ) -> Pending[Lock]:
         """Waits for a `Lock`; ConflictError after `timeout` seconds (None: no limit). Use `await` or `async with`."""
-        return Pending(Lock, lambda: self._client.lock(name, ttl=ttl, timeout=timeout))
+        return Pending(
+            Lock, lambda: self._client.lock(name, ttl=ttl, timeout=timeout, label=label, manual_renewal=manual_renewal)
+        )
 
-    async def try_lock(self, name: _Bytes, *, ttl: Duration = 10.0) -> Lock | None:
+    async def try_lock(
+        self, name: _Bytes, *, ttl: Duration = 10.0, label: str | None = None, manual_renewal: bool = False
+    ) -> Lock | None:
         """Like `lock`, but returns None instead of waiting if the lock is held."""
-        native = await self._client.try_lock(name, ttl=ttl)
+        native = await self._client.try_lock(name, ttl=ttl, label=label, manual_renewal=manual_renewal)
         return None if native is None else Lock(native)
 
     def campaign(
-        self, name: _Bytes, value: _Bytes, *, ttl: Duration = 10.0, timeout: Duration | None = None
+        self,
+        name: _Bytes,
+        value: _Bytes,
+        *,
+        ttl: Duration = 10.0,
+        timeout: Duration | None = None,
+        manual_renewal: bool = False,
     ) -> Pending[Lock]:
         """Waits until elected, and gives the leadership as a `Lock`. Use `await` or `async with`."""
-        return Pending(Lock, lambda: self._client.campaign(name, value, ttl=ttl, timeout=timeout))
+        return Pending(
+            Lock, lambda: self._client.campaign(name, value, ttl=ttl, timeout=timeout, manual_renewal=manual_renewal)
+        )
 
     async def leader(self, name: _Bytes, *, timeout: Duration | None = None) -> Entry | None:
         """Returns the leader of an election as an `Entry` whose revision is its token, or None if there is none."""

@@ -73,6 +73,12 @@ class MappingMethods:
             return initial
         return cast(bytes, value)
 
-    async def clear(self) -> None:
-        """Deletes every key of the store. Like `delete_prefix`, it is not atomic."""
-        await self._client.delete_prefix(b"", allow_all=True)
+    async def clear(self, *, keep_locks: bool = False) -> None:
+        """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
+
+        keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
+        """
+        if not isinstance(keep_locks, bool):
+            raise TypeError(f"keep_locks must be bool, not `{type(keep_locks).__name__}`")
+        delete = self._client.delete_prefix_keeping_locks if keep_locks else self._client.delete_prefix
+        await delete(b"", allow_all=True)

@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
+from ._coordination import NO_FENCE
 from ._deferred import reject_deferred
 from ._native import Check
 from ._types import Duration
@@ -130,7 +131,7 @@ class TransactionMethods:
         checks: Iterable[Check],
         writes: Iterable[_Write],
         *,
-        fence: _Fence | None = None,
+        fence: _Fence | None = NO_FENCE,
         timeout: Duration | None = None,
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write."""

@@ -63,9 +63,15 @@ class _Methods:
         """Atomically sets a key to `default` (the empty value unless given) if it is absent, and returns its value."""
         return Map(self).setdefault(key, default)
 
-    def clear(self: Any) -> None:
-        """Deletes every key of the store. Like `delete_prefix`, it is not atomic."""
-        Map(self).clear()
+    def clear(self: Any, *, keep_locks: bool = False) -> None:
+        """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
+
+        keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
+        """
+        if not isinstance(keep_locks, bool):
+            raise TypeError(f"keep_locks must be bool, not `{type(keep_locks).__name__}`")
+        delete = self.delete_prefix_keeping_locks if keep_locks else self.delete_prefix
+        delete(b"", allow_all=True)
 
     def update(
         self: Any, /, key: Any = MISSING, change: Any = MISSING, *, timeout: Duration | None = None, **keywords: _Bytes

@@ -281,7 +281,7 @@ class Client(MutableMapping[bytes, bytes]):
         if_absent: bool = False,
         ttl: Duration | None = None,
         lease: _Lease | None = None,
-        fence: _Fence | None = None,
+        fence: _Fence | None = ...,
         timeout: Duration | None = None,
     ) -> int:
         """Sets the value of a key; its new revision. With `if_revision` only if the key has that revision, 0 for
@@ -615,7 +615,7 @@ class Client(MutableMapping[bytes, bytes]):
         key: _Bytes,
         *,
         if_revision: int | None = None,
-        fence: _Fence | None = None,
+        fence: _Fence | None = ...,
         timeout: Duration | None = None,
     ) -> bool:
         """Removes a key; whether it existed. `if_revision` and `fence` are as for `put`.
@@ -646,7 +646,7 @@ class Client(MutableMapping[bytes, bytes]):
         checks: Iterable[Check],
         writes: Iterable[_Write],
         *,
-        fence: _Fence | None = None,
+        fence: _Fence | None = ...,
         timeout: Duration | None = None,
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write, as `batch` does.
@@ -705,10 +705,11 @@ class Client(MutableMapping[bytes, bytes]):
             >>> db.set_ttl("session/7", None), db.ttl("session/7").remaining
             (True, None)
         """
-    def lease(self, ttl: Duration = 10.0, *, timeout: Duration | None = None) -> Lease:
+    def lease(self, ttl: Duration = 10.0, *, timeout: Duration | None = None, manual_renewal: bool = False) -> Lease:
         """Creates a `Lease`. Its keys are deleted when it is revoked, or `ttl` after its last renewal.
 
         ttl: seconds, a timedelta or text such as "5s"; at least 0.1 seconds.
+        manual_renewal: only `Lease.renew` renews it, so a holder that hangs loses it.
 
             >>> with db.lease(ttl=10) as lease:
             ...     revision = db.put("workers/a", "10.0.0.1:80", lease=lease)
@@ -719,25 +720,45 @@ class Client(MutableMapping[bytes, bytes]):
         """Revokes a lease of any process, given its id, and waits until its keys are deleted. Revoking a lease
         that has ended is not an error.
         """
-    def lock(self, name: _Bytes, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Lock:
+    def lock(
+        self,
+        name: _Bytes,
+        *,
+        ttl: Duration = 10.0,
+        timeout: Duration | None = None,
+        label: str | None = None,
+        manual_renewal: bool = False,
+    ) -> Lock:
         """Waits for a lock and returns it as a `Lock`. Locks are not reentrant.
 
         ttl: how long the lock outlasts a holder that has crashed; a duration as for `put`, at least 0.1 seconds.
-        timeout: seconds to wait, then ConflictError. None: no limit.
+        timeout: seconds to wait, then ConflictError, which names the holder. None: no limit.
+        label: up to 256 bytes of text that describe this holder, besides its host and process id.
+        manual_renewal: only `Lock.renew` renews it, so a holder that hangs loses it.
 
             >>> with db.lock("reindex", ttl=10) as lock:
             ...     revision = db.put("index/state", "done", fence=lock)
         """
-    def try_lock(self, name: _Bytes, *, ttl: Duration = 10.0) -> Lock | None:
+    def try_lock(
+        self, name: _Bytes, *, ttl: Duration = 10.0, label: str | None = None, manual_renewal: bool = False
+    ) -> Lock | None:
         """Like `lock`, but returns None instead of waiting if the lock is held.
 
         >>> with db.try_lock("reindex"):
         ...     db.try_lock("reindex") is None
         True
         """
-    def campaign(self, name: _Bytes, value: _Bytes, *, ttl: Duration = 10.0, timeout: Duration | None = None) -> Lock:
+    def campaign(
+        self,
+        name: _Bytes,
+        value: _Bytes,
+        *,
+        ttl: Duration = 10.0,
+        timeout: Duration | None = None,
+        manual_renewal: bool = False,
+    ) -> Lock:
         """Waits until elected, and returns the leadership as a `Lock`. `value`, usually the candidate's address,
-        is what `leader` and `observe` report. `ttl` and `timeout` are as for `lock`.
+        is what `leader` and `observe` report. The other arguments are as for `lock`.
 
             >>> leadership = db.campaign("scheduler", "10.0.0.1:80")
             >>> db.leader("scheduler").value
@@ -777,8 +798,11 @@ class Client(MutableMapping[bytes, bytes]):
         """Atomically deletes the first key and returns it with its value. KeyError if the store is empty."""
     def setdefault(self, key: _Bytes, default: _Bytes = b"") -> bytes:
         """Atomically sets a key to `default` (the empty value unless given) if it is absent, and returns its value."""
-    def clear(self) -> None:
-        """Deletes every key of the store. Like `delete_prefix`, it is not atomic."""
+    def clear(self, *, keep_locks: bool = False) -> None:
+        """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
+
+        keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
+        """
     def backup(self, path: FilePath, *, rate: Size | None = None, timeout: Duration | None = None) -> BackupInfo:
         """Writes a backup of the whole cluster at one instant, with its users and roles, and returns a `BackupInfo`.
         Writes pause briefly at the start. Leased keys, locks and elections are left out. The file gets its name only
@@ -828,11 +852,20 @@ class Client(MutableMapping[bytes, bytes]):
         """Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
         deleted. The timeout applies to each page.
 
-        An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set.
+        An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set. That
+        includes held locks, with a warning.
 
             >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
             >>> db.delete_prefix("user/"), list(db)
             (2, [b'visits'])
+        """
+    def delete_prefix_keeping_locks(
+        self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None
+    ) -> int:
+        """Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+        atomic. The timeout applies to each page.
+
+        An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
         """
     def status(self) -> Status:
         """Returns the status of the responding node and its cluster.
@@ -1164,7 +1197,7 @@ class Lease:
     """Keeps the keys that are put with `lease=` alive; `Client.lease` creates it. Any thread may use it.
 
     It is renewed in the background, without the GIL. Leaving its `with` block revokes it, and so does
-    garbage collection: keep a reference for as long as the keys should exist.
+    garbage collection, with a RuntimeWarning: keep a reference for as long as the keys should exist.
     """
     @property
     def id(self) -> int:
@@ -1179,6 +1212,8 @@ class Lease:
         """
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`."""
+    def renew(self) -> None:
+        """Restarts the TTL, as `manual_renewal=True` requires. NotFoundError if the lease may have been lost."""
     def revoke(self) -> None:
         """Ends the lease and waits until its keys are deleted. Revoking twice is not an error."""
     def __enter__(self) -> Self: ...
@@ -1189,9 +1224,11 @@ class Lock:
     """An acquired lock, or the leadership of an election; `Client.lock`, `try_lock` and `campaign` return it.
     Any thread may use it.
 
-    It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so does
-    garbage collection: keep a reference. It can be lost at any time, so pass it as `fence=` to the writes that
-    it protects.
+    It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so do closing its
+    client and, with a RuntimeWarning, garbage collection. It can be lost at any time, so pass it as `fence=` to the
+    writes that it protects.
+
+    It is one acquisition, so a second `with` block raises InvalidArgumentError. `Mutex` is reusable.
     """
     @property
     def token(self) -> int:
@@ -1206,6 +1243,8 @@ class Lock:
         """
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`."""
+    def renew(self) -> None:
+        """Restarts the TTL, as `manual_renewal=True` requires. ConflictError if the lock may have been lost."""
     def release(self) -> bool:
         """Releases the lock, and returns whether it was still held."""
     def resign(self) -> bool:

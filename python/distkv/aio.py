@@ -42,16 +42,18 @@ from ._aio_calls import ForwardedMethods as _ForwardedMethods
 from ._aio_coordination import CoordinationMethods as _CoordinationMethods
 from ._aio_coordination import Lease, Lock, Watch
 from ._aio_mapping import MappingMethods as _MappingMethods
+from ._aio_mutex import Mutex
 from ._aio_scan import Scan
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
+from ._coordination import NO_FENCE as _NO_FENCE
 from ._entry import Entry
 from ._reports import Status
 from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
 from ._types import Addresses, Duration, FilePath
 
-__all__ = ["Client", "Lease", "Lock", "Node", "Scan", "Transaction", "Watch", "connect", "open", "restore", "verify_backup"]
+__all__ = ["Client", "Lease", "Lock", "Mutex", "Node", "Scan", "Transaction", "Watch", "connect", "open", "restore", "verify_backup"]
 
 if TYPE_CHECKING:
     from _typeshed import SupportsKeysAndGetItem
@@ -85,11 +87,11 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         if_absent: bool = False,
         ttl: Duration | None = None,
         lease: _Lease | None = None,
-        fence: _Fence | None = None,
+        fence: _Fence | None = _NO_FENCE,
         timeout: Duration | None = None,
     ) -> int:
         """Sets the value of a key; its new revision."""
-        if ttl is None and lease is None and fence is None:  # each keyword costs time to parse
+        if ttl is None and lease is None and fence is _NO_FENCE:  # each keyword costs time to parse
             put = self._client.put(key, value, if_revision=if_revision, if_absent=if_absent, timeout=timeout)
         else:
             put = self._client.put(
@@ -203,7 +205,7 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         key: _Bytes,
         *,
         if_revision: int | None = None,
-        fence: _Fence | None = None,
+        fence: _Fence | None = _NO_FENCE,
         timeout: Duration | None = None,
     ) -> bool:
         """Removes a key; whether it existed."""

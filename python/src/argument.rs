@@ -47,7 +47,7 @@ pub(crate) use by_type;
 
 by_type! {
     by_partition consistency copy data_dir if_absent if_revision initial keys_only limit mark_synced partitions path
-    prefer replication_factor reverse revision revision_floor shared
+    prefer replication_factor reverse revision revision_floor shared label manual_renewal
 }
 
 fn optional<T>(

@@ -63,7 +63,8 @@ impl Client {
     /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be
     /// deleted. The timeout applies to each page.
     ///
-    /// An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set.
+    /// An empty prefix deletes every key, and fails with InvalidArgumentError unless `allow_all` is set. That
+    /// includes held locks, with a warning.
     ///
     ///     >>> revisions = db.put_many({"user/1": "Ada", "user/2": "Grace", "visits": "3"})
     ///     >>> db.delete_prefix("user/"), list(db)
@@ -81,6 +82,28 @@ impl Client {
             let options = convert::options(py, timeout)?;
             let start =
                 move |client: &api::Client| client.delete_prefix(prefix, allow_all, options);
+            self.call(py, start, number)
+        })
+    }
+
+    /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not
+    /// atomic. The timeout applies to each page.
+    ///
+    /// An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
+    #[pyo3(signature = (prefix, *, allow_all=false, timeout=None))]
+    fn delete_prefix_keeping_locks<'py>(
+        &self,
+        py: Python<'py>,
+        prefix: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = named::allow_all)] allow_all: bool,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let prefix = convert::bytes("prefix", prefix)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| {
+                client.delete_prefix_keeping_locks(prefix, allow_all, options)
+            };
             self.call(py, start, number)
         })
     }

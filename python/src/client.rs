@@ -15,6 +15,7 @@ use crate::convert;
 use crate::errors::{guard, raise};
 use crate::expiry;
 use crate::handle::{Handle, get};
+use crate::misuse;
 use crate::scan::Scan;
 use crate::update::{self, Update};
 use crate::wait::wait;
@@ -80,6 +81,11 @@ impl Client {
         }
     }
 
+    /// Whether calls return their results, and not futures.
+    pub fn is_blocking(&self) -> bool {
+        self.bridges.is_none()
+    }
+
     fn read<'py>(
         &self,
         py: Python<'py>,
@@ -115,7 +121,7 @@ impl Client {
     ///     >>> db.put("greeting", "good morning", if_revision=first) > first
     ///     True
     #[pyo3(signature = (
-        key, value, *, if_revision=None, if_absent=false, ttl=None, lease=None, fence=None,
+        key, value, *, if_revision=None, if_absent=false, ttl=None, lease=None, fence=misuse::NO_FENCE,
         timeout=None
     ))]
     #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
@@ -128,7 +134,7 @@ impl Client {
         #[pyo3(from_py_with = argument::if_absent)] if_absent: bool,
         ttl: Option<&Bound<'py, PyAny>>,
         lease: Option<&Bound<'py, PyAny>>,
-        fence: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = misuse::fence)] fence: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -280,13 +286,13 @@ impl Client {
     ///     >>> db["greeting"] = "hello"
     ///     >>> db.delete("greeting"), db.delete("greeting")
     ///     (True, False)
-    #[pyo3(signature = (key, *, if_revision=None, fence=None, timeout=None))]
+    #[pyo3(signature = (key, *, if_revision=None, fence=misuse::NO_FENCE, timeout=None))]
     pub fn delete<'py>(
         &self,
         py: Python<'py>,
         key: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = argument::if_revision)] if_revision: Option<i64>,
-        fence: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = misuse::fence)] fence: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore::api::{self, Op, Result};
+use kvcore::api::{self, LeaseOptions, Misuse, Op, Result};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
@@ -13,6 +13,7 @@ use crate::convert;
 use crate::errors::{guard, raise};
 use crate::expiry::{self, DEFAULT_TTL};
 use crate::handle::{Handle, Resource, get};
+use crate::misuse;
 use crate::wait::{wait, wait_for};
 
 /// How long interpreter shutdown waits to end a lease or lock. After that, its TTL ends it.
@@ -31,7 +32,7 @@ impl Resource for api::Lease {
 /// Keeps the keys that are put with `lease=` alive; `Client.lease` creates it. Any thread may use it.
 ///
 /// It is renewed in the background, without the GIL. Leaving its `with` block revokes it, and so does
-/// garbage collection: keep a reference for as long as the keys should exist.
+/// garbage collection, with a RuntimeWarning: keep a reference for as long as the keys should exist.
 #[pyclass(frozen, module = "distkv", weakref)]
 pub struct Lease {
     handle: Arc<Handle<api::Lease>>,
@@ -43,6 +44,15 @@ pub struct Lease {
     /// The lease's TTL in seconds.
     #[pyo3(get)]
     ttl: f64,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        // The wrapper of `distkv.aio` warns instead, so the result of a cancelled call is dropped silently.
+        if self.client.is_blocking() {
+            self._warn_if_held();
+        }
+    }
 }
 
 #[pymethods]
@@ -68,6 +78,14 @@ impl Lease {
         })
     }
 
+    /// Restarts the TTL, as `manual_renewal=True` requires. NotFoundError if the lease may have been lost.
+    fn renew<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let lease = get(py, &self.handle)?;
+            self.client.run(py, move || lease.renew(), |py, ()| Ok(py.None()))
+        })
+    }
+
     /// Ends the lease and waits until its keys are deleted. Revoking twice is not an error.
     fn revoke<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -77,7 +95,7 @@ impl Lease {
     }
 
     fn __enter__(slf: Py<Self>, py: Python<'_>) -> PyResult<Py<Self>> {
-        guard(py, || raise(py, slf.get().handle.check()).map(|()| slf))
+        guard(py, || raise(py, get(py, &slf.get().handle)?.enter()).map(|()| slf))
     }
 
     #[pyo3(signature = (*exception))]
@@ -91,6 +109,13 @@ impl Lease {
             let lease = get(py, &self.handle)?;
             self.client.run(py, move || lease.lost(), |py, ()| Ok(py.None()))
         })
+    }
+
+    /// Called when the program drops its last reference.
+    fn _warn_if_held(&self) {
+        if self.handle.get().is_ok_and(|lease| !lease.is_lost()) {
+            misuse::warn_in_drop(Misuse::DroppedLease);
+        }
     }
 
     fn __repr__(&self) -> String {
@@ -127,26 +152,30 @@ impl Client {
     /// Creates a `Lease`. Its keys are deleted when it is revoked, or `ttl` after its last renewal.
     ///
     /// ttl: seconds, a timedelta or text such as "5s"; at least 0.1 seconds.
+    /// manual_renewal: only `Lease.renew` renews it, so a holder that hangs loses it.
     ///
     ///     >>> with db.lease(ttl=10) as lease:
     ///     ...     revision = db.put("workers/a", "10.0.0.1:80", lease=lease)
     ///     >>> "workers/a" in db
     ///     False
     #[pyo3(
-        signature = (ttl=DEFAULT_TTL, *, timeout=None),
-        text_signature = "($self, ttl=10.0, *, timeout=None)"
+        signature = (ttl=DEFAULT_TTL, *, timeout=None, manual_renewal=false),
+        text_signature = "($self, ttl=10.0, *, timeout=None, manual_renewal=False)"
     )]
     fn lease<'py>(
         &self,
         py: Python<'py>,
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
-            let (options, client) = (convert::options(py, timeout)?, self.share());
+            let (mut options, client) = (LeaseOptions::default(), self.share());
+            options.timeout = convert::options(py, timeout)?.timeout;
+            options.manual_renewal = manual_renewal;
             self.call(
                 py,
-                move |client| client.lease(ttl, options),
+                move |client| client.lease_with(ttl, options),
                 move |py, lease| {
                     let (id, ttl) = (lease.id().0, lease.ttl().as_secs_f64());
                     object(py, Lease { handle: Handle::new(lease), client, id, ttl })

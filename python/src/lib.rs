@@ -34,6 +34,7 @@ mod lock;
 mod logs;
 mod many;
 mod mapping;
+mod misuse;
 mod node;
 mod opening;
 mod program;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore::api::{self, Fence, Result};
+use kvcore::api::{self, Fence, LockOptions, Misuse, Result};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyTuple};
 
@@ -14,6 +14,7 @@ use crate::errors::{guard, raise};
 use crate::expiry::{self, DEFAULT_TTL};
 use crate::handle::{Handle, Resource, get};
 use crate::lease::{SHUTDOWN_WAIT, exit};
+use crate::misuse;
 use crate::wait::wait_for;
 
 impl Resource for api::Lock {
@@ -29,9 +30,11 @@ impl Resource for api::Lock {
 /// An acquired lock, or the leadership of an election; `Client.lock`, `try_lock` and `campaign` return it.
 /// Any thread may use it.
 ///
-/// It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so does
-/// garbage collection: keep a reference. It can be lost at any time, so pass it as `fence=` to the writes that
-/// it protects.
+/// It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so do closing its
+/// client and, with a RuntimeWarning, garbage collection. It can be lost at any time, so pass it as `fence=` to the
+/// writes that it protects.
+///
+/// It is one acquisition, so a second `with` block raises InvalidArgumentError. `Mutex` is reusable.
 #[pyclass(frozen, module = "distkv", weakref)]
 pub struct Lock {
     handle: Arc<Handle<api::Lock>>,
@@ -44,6 +47,22 @@ pub struct Lock {
 impl Lock {
     fn new(client: Client, lock: api::Lock) -> Lock {
         Lock { fence: lock.fence(), handle: Handle::new(lock), client }
+    }
+}
+
+fn options(label: Option<String>, manual_renewal: bool) -> LockOptions {
+    let mut options = LockOptions::default();
+    options.label = label;
+    options.manual_renewal = manual_renewal;
+    options
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // The wrapper of `distkv.aio` warns instead, so the result of a cancelled call is dropped silently.
+        if self.client.is_blocking() {
+            self._warn_if_held();
+        }
     }
 }
 
@@ -82,6 +101,14 @@ impl Lock {
         })
     }
 
+    /// Restarts the TTL, as `manual_renewal=True` requires. ConflictError if the lock may have been lost.
+    fn renew<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let lock = get(py, &self.handle)?;
+            self.client.run(py, move || lock.renew(), |py, ()| Ok(py.None()))
+        })
+    }
+
     /// Releases the lock, and returns whether it was still held.
     fn release<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
@@ -96,7 +123,7 @@ impl Lock {
     }
 
     fn __enter__(slf: Py<Self>, py: Python<'_>) -> PyResult<Py<Self>> {
-        guard(py, || raise(py, slf.get().handle.check()).map(|()| slf))
+        guard(py, || raise(py, get(py, &slf.get().handle)?.enter()).map(|()| slf))
     }
 
     #[pyo3(signature = (*exception))]
@@ -112,6 +139,13 @@ impl Lock {
         })
     }
 
+    /// Called when the program drops its last reference.
+    fn _warn_if_held(&self) {
+        if self.handle.get().is_ok_and(|lock| !lock.is_lost()) {
+            misuse::warn_in_drop(Misuse::DroppedLock);
+        }
+    }
+
     fn __repr__(&self, py: Python<'_>) -> PyResult<String> {
         let key = PyBytes::new(py, &self.fence.key).repr()?;
         Ok(format!("<distkv.Lock key={key} token={}>", self.fence.token))
@@ -123,13 +157,15 @@ impl Client {
     /// Waits for a lock and returns it as a `Lock`. Locks are not reentrant.
     ///
     /// ttl: how long the lock outlasts a holder that has crashed; a duration as for `put`, at least 0.1 seconds.
-    /// timeout: seconds to wait, then ConflictError. None: no limit.
+    /// timeout: seconds to wait, then ConflictError, which names the holder. None: no limit.
+    /// label: up to 256 bytes of text that describe this holder, besides its host and process id.
+    /// manual_renewal: only `Lock.renew` renews it, so a holder that hangs loses it.
     ///
     ///     >>> with db.lock("reindex", ttl=10) as lock:
     ///     ...     revision = db.put("index/state", "done", fence=lock)
     #[pyo3(
-        signature = (name, *, ttl=DEFAULT_TTL, timeout=None),
-        text_signature = "($self, name, *, ttl=10.0, timeout=None)"
+        signature = (name, *, ttl=DEFAULT_TTL, timeout=None, label=None, manual_renewal=false),
+        text_signature = "($self, name, *, ttl=10.0, timeout=None, label=None, manual_renewal=False)"
     )]
     fn lock<'py>(
         &self,
@@ -137,13 +173,15 @@ impl Client {
         name: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::label)] label: Option<String>,
+        #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (name, client) = (convert::bytes("name", name)?, self.share());
             let wait = convert::options(py, timeout)?.timeout;
             self.call(
                 py,
-                move |client| client.lock(name, ttl, wait),
+                move |client| client.lock_with(name, ttl, wait, options(label, manual_renewal)),
                 move |py, lock| object(py, Lock::new(client, lock)),
             )
         })
@@ -155,27 +193,29 @@ impl Client {
     ///     ...     db.try_lock("reindex") is None
     ///     True
     #[pyo3(
-        signature = (name, *, ttl=DEFAULT_TTL),
-        text_signature = "($self, name, *, ttl=10.0)"
+        signature = (name, *, ttl=DEFAULT_TTL, label=None, manual_renewal=false),
+        text_signature = "($self, name, *, ttl=10.0, label=None, manual_renewal=False)"
     )]
     fn try_lock<'py>(
         &self,
         py: Python<'py>,
         name: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
+        #[pyo3(from_py_with = argument::label)] label: Option<String>,
+        #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (name, client) = (convert::bytes("name", name)?, self.share());
             self.call(
                 py,
-                move |client| client.try_lock(name, ttl),
+                move |client| client.try_lock_with(name, ttl, options(label, manual_renewal)),
                 move |py, lock| object(py, lock.map(|lock| Lock::new(client, lock))),
             )
         })
     }
 
     /// Waits until elected, and returns the leadership as a `Lock`. `value`, usually the candidate's address,
-    /// is what `leader` and `observe` report. `ttl` and `timeout` are as for `lock`.
+    /// is what `leader` and `observe` report. The other arguments are as for `lock`.
     ///
     ///     >>> leadership = db.campaign("scheduler", "10.0.0.1:80")
     ///     >>> db.leader("scheduler").value
@@ -183,8 +223,8 @@ impl Client {
     ///     >>> leadership.resign(), db.leader("scheduler")
     ///     (True, None)
     #[pyo3(
-        signature = (name, value, *, ttl=DEFAULT_TTL, timeout=None),
-        text_signature = "($self, name, value, *, ttl=10.0, timeout=None)"
+        signature = (name, value, *, ttl=DEFAULT_TTL, timeout=None, manual_renewal=false),
+        text_signature = "($self, name, value, *, ttl=10.0, timeout=None, manual_renewal=False)"
     )]
     fn campaign<'py>(
         &self,
@@ -193,13 +233,16 @@ impl Client {
         value: &Bound<'py, PyAny>,
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+        #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (name, value) = (convert::bytes("name", name)?, convert::bytes("value", value)?);
             let (wait, client) = (convert::options(py, timeout)?.timeout, self.share());
             self.call(
                 py,
-                move |client| client.campaign(name, value, ttl, wait),
+                move |client| {
+                    client.campaign_with(name, value, ttl, wait, options(None, manual_renewal))
+                },
                 move |py, lock| object(py, Lock::new(client, lock)),
             )
         })

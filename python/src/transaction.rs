@@ -13,7 +13,7 @@ use pyo3::types::{PyBytes, PyDict};
 use crate::client::{Client, object};
 use crate::errors::{guard, raise};
 use crate::handle::{Handle, Resource, get};
-use crate::{argument, check, convert, expiry, many};
+use crate::{argument, check, convert, expiry, many, misuse};
 
 impl Resource for api::Transaction {
     const NAME: &'static str = "transaction";
@@ -260,13 +260,13 @@ impl Client {
     ///     ... except distkv.ConflictError as conflict:
     ///     ...     conflict.check
     ///     0
-    #[pyo3(signature = (checks, writes, *, fence=None, timeout=None))]
+    #[pyo3(signature = (checks, writes, *, fence=misuse::NO_FENCE, timeout=None))]
     fn commit<'py>(
         &self,
         py: Python<'py>,
         checks: &Bound<'py, PyAny>,
         writes: &Bound<'py, PyAny>,
-        fence: Option<&Bound<'py, PyAny>>,
+        #[pyo3(from_py_with = misuse::fence)] fence: Option<&Bound<'py, PyAny>>,
         #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {

@@ -44,7 +44,7 @@ def waiting(node, db):
         assert event.get().value == b"value"
         assert watch.next(0.02) is None
         lock.release()
-        assert successor.get().token > lock.token
+        assert successor.get().token > lock.token and successor.get().release()
         lease.revoke()
         assert lost.get() is True
         rest = started(list, watch)

@@ -119,7 +119,8 @@ def test_an_exception_releases_the_lock_and_revokes_the_lease(kv, own):
 
 
 def test_garbage_collection_releases_a_lock(kv, own):
-    token = kv.lock(own, ttl=600).token
+    with pytest.warns(RuntimeWarning, match="keep it in a variable"):
+        token = kv.lock(own, ttl=600).token
     with kv.lock(own, timeout=WAIT) as lock:
         assert lock.token > token
 

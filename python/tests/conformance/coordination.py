@@ -11,7 +11,7 @@ from values import Differs
 from verbs import Face, in_seconds
 
 OF_CLIENTS = {"ttl", "leader", "lease", "lock", "try_lock", "campaign", "watch", "observe"}
-OF_HANDLES = {"revoke", "release", "is_lost", "wait_lost", "events", "unwatch"}
+OF_HANDLES = {"revoke", "release", "renew", "is_lost", "wait_lost", "events", "unwatch"}
 OPERATIONS = OF_CLIENTS | OF_HANDLES
 WAIT = 10.0
 
@@ -55,7 +55,7 @@ class Coordination:
     async def _use(self, verb: str, name: str, options: dict[str, Any]) -> Any:
         handle = self.handles[name]
         match verb:
-            case "revoke" | "release":
+            case "revoke" | "release" | "renew":
                 return await self._face.do(getattr(handle, verb), **options)
             case "unwatch":
                 return await self._face.do(handle.close, **options)
