@@ -45,6 +45,7 @@ from ._errors import (
     WrongClusterError,
 )
 from ._map import Map
+from ._mutex import Mutex
 from ._native import (
     Check,
     Client,
@@ -130,6 +131,7 @@ __all__ = [
     "Lease",
     "Lock",
     "Map",
+    "Mutex",
     "Newcomer",
     "Node",
     "NotFoundError",

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast, overload
 
 from ._by_key import ByKey
+from ._coordination import NO_FENCE
 from ._deferred import reject_deferred
 from ._interrupted import interrupted
 from ._native import Check
@@ -148,7 +149,7 @@ class TransactionMethods:
         checks: Iterable[Check],
         writes: Iterable[_Write],
         *,
-        fence: _Fence | None = None,
+        fence: _Fence | None = NO_FENCE,
         timeout: Duration | None = None,
     ) -> list[int | bool]:
         """Applies all writes atomically if all checks hold, and returns a result per write."""

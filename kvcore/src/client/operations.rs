@@ -1,6 +1,7 @@
 //! The client and its single-key operations: validation, routing and retries.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -379,7 +380,7 @@ impl Client {
                     router.heard(partition, &executed);
                 }
                 if executed.had_expiry {
-                    self.warn_of_removed_expiry();
+                    self.background.removed_expiry.store(true, Ordering::Relaxed);
                 }
                 self.layout.learn(executed.leaves.iter().copied());
                 Ok(executed)

@@ -15,6 +15,7 @@ mod expiry;
 mod expiry_on_access;
 mod full;
 mod lifecycle;
+mod locks;
 mod many;
 mod metrics;
 mod nodes;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::client::misuse::Misuse;
 use crate::client::operations::{Attempt, Client, revision, unexpected};
 use crate::client::retry;
 use crate::types::coordination::Coordination;
@@ -38,6 +39,7 @@ impl Client {
                 client.settle(partition, increment, timeout).await?
             }
         };
+        client.warn_of_removed_expiry().await;
         match outcome {
             Outcome::Incremented { value, revision } => Ok((value, revision)),
             _ => Err(unexpected()),
@@ -70,6 +72,7 @@ impl Client {
                     writer.write(put, None, read, left).await.and_then(revision)
                 }
             };
+            writer.warn_of_removed_expiry().await;
             match written {
                 Ok(revision) => return Ok(Some(revision)),
                 Err(error) => pauses.after(error).await?,
@@ -79,16 +82,13 @@ impl Client {
 
     /// Asks for the warning if the caller has not said what is to happen to the expiry.
     fn reporting_expiry(self, options: TtlOptions) -> Client {
-        let warned = self.background.warned_of_expiry.load(Ordering::Relaxed);
+        let warned = self.background.removed_expiry.load(Ordering::Relaxed);
         Client { report_expiry: options == TtlOptions::default() && !warned, ..self }
     }
 
-    pub(in crate::client) fn warn_of_removed_expiry(&self) {
-        if !self.background.warned_of_expiry.swap(true, Ordering::Relaxed) {
-            tracing::warn!(
-                "an increment or update removed the ttl or lease of its key, which is now permanent; set keep_ttl \
-                 to true to keep it, or to false if this is intended"
-            );
+    async fn warn_of_removed_expiry(&self) {
+        if self.report_expiry && self.background.removed_expiry.load(Ordering::Relaxed) {
+            Box::pin(Misuse::RemovedExpiry.warn_async()).await;
         }
     }
 }

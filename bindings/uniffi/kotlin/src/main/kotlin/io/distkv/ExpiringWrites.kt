@@ -38,10 +38,10 @@ public sealed class ExpiringWrites : Partitions() {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
         keepTtl: Boolean,
     ): Long = unlessCancelled {
-        handle.putWith(key, value, expiry(ttl, lease, keepTtl), fence?.toNative(), changing(timeout, ifRevision, ifAbsent))
+        handle.putWith(key, value, expiry(ttl, lease, keepTtl), fenceArgument(fence), changing(timeout, ifRevision, ifAbsent))
     }
 
     /** The same for text. */
@@ -53,7 +53,7 @@ public sealed class ExpiringWrites : Partitions() {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
         keepTtl: Boolean,
     ): Long = put(key.utf8(), value.utf8(), ifRevision, ifAbsent, timeout, ttl, lease, fence, keepTtl)
 
@@ -66,7 +66,7 @@ public sealed class ExpiringWrites : Partitions() {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
         keepTtl: Boolean,
     ): Long = put(key.utf8(), value, ifRevision, ifAbsent, timeout, ttl, lease, fence, keepTtl)
 
@@ -79,7 +79,7 @@ public sealed class ExpiringWrites : Partitions() {
         timeout: Duration? = null,
         ttl: Duration? = null,
         lease: LeaseRef? = null,
-        fence: FenceRef? = null,
+        fence: FenceRef? = NO_FENCE,
         keepTtl: Boolean,
     ): Long = put(key, value.utf8(), ifRevision, ifAbsent, timeout, ttl, lease, fence, keepTtl)
 
