@@ -11,7 +11,7 @@ const MAX_COLUMNS: usize = 16_384;
 pub const TITLE_ROWS: u64 = 10;
 
 pub const KEY_WORDS: [&str; 7] = ["key", "keys", "k", "id", "name", "code", "setting"];
-const VALUE_WORDS: [&str; 6] = ["value", "values", "val", "v", "data", "content"];
+pub const VALUE_WORDS: [&str; 6] = ["value", "values", "val", "v", "data", "content"];
 
 const BELOW_TITLE: &str = "this row is loaded as a pair, but the header above it looks like a title; if it is one, skip it with --skip-rows";
 
@@ -115,14 +115,11 @@ impl<'a> Columns<'a> {
         };
         let (key, value) = (cell(self.key)?, cell(self.value)?);
         // A title that contains the delimiter is taken for the header.
-        if self.options.header && !self.header_is_known && self.rows <= TITLE_ROWS {
+        if self.options.header && !self.header_is_known && self.rows == 2 {
             if find(&[key], "key").and(find(&[value], "value")).is_ok() {
                 return Err("this row looks like the header, below a title; skip the title with --skip-rows, or, if this row is data, replace --header with --skip-rows".into());
             }
-            if self.rows == 2
-                && !self.header_has_names
-                && last_word(key).and(last_word(value)).is_some()
-            {
+            if !self.header_has_names && last_word(key).and(last_word(value)).is_some() {
                 output.warn(BELOW_TITLE, line);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! A title fills only its first column. So does a header whose other columns have no names, so the next row decides.
 
-use super::columns::{KEY_WORDS, TITLE_ROWS, is_header, is_one_of, last_word};
+use super::columns::{KEY_WORDS, TITLE_ROWS, VALUE_WORDS, is_header, is_one_of};
 use super::options::Options;
 
 const UNCLEAR: &str =
@@ -31,6 +31,12 @@ impl Titles {
     /// # Errors
     /// If it could be the header as well as data.
     pub fn classify(&mut self, row: &[&str], line: u64, options: &Options) -> Result<Row, String> {
+        let has = |words: &[&str]| row.iter().any(|cell| is_one_of(cell, words));
+        let by_name = options.column_names().next().is_some();
+        // A row that may be data is never dropped on weak evidence.
+        if self.may_be_header() && !by_name && !(has(&KEY_WORDS) && has(&VALUE_WORDS)) {
+            return Ok(Row::Data(self.first_width));
+        }
         if is_title(row, options) && self.rows < TITLE_ROWS {
             if self.rows == 0 {
                 (self.first_line, self.first_width) = (line, row.len());
@@ -45,11 +51,8 @@ impl Titles {
         let is_known = names
             .windows(2)
             .any(|pair| matches!(pair, [a, b] if is_header(a, b) || is_header(b, a)));
-        if is_known || options.column_names().next().is_some() {
+        if is_known || by_name {
             return Ok(Row::HeaderBelowTitle);
-        }
-        if self.may_be_header() && !names.iter().all(|cell| last_word(cell).is_some()) {
-            return Ok(Row::Data(self.first_width));
         }
         Err(format!("{UNCLEAR}; skip them with --skip-rows, and keep --header only if it is"))
     }

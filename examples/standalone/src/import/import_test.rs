@@ -239,13 +239,22 @@ fn a_likely_header_is_loaded_with_a_warning() {
 fn a_title_above_the_header_is_skipped_or_reported() {
     for delimiter in [",", ";", "\t"] {
         let table = |top: &str| format!("{top}\nuser/1,Ada\nuser/2,Bö\n").replace(',', delimiter);
-        for title in ["Report", "Report,", "Users by name,\n,", "# Exported: today\n# By: me"] {
+        for title in ["Report", "# Exported: today\n# By: me"] {
             for header in ["key,value", "User ID,Email"] {
                 reads("--header", table(&format!("{title}\n{header}")), &USERS, &["is skipped"]);
             }
             let unclear = table(&format!("{title}\nlogin,person"));
             assert_eq!(refuses("--header", &unclear, &["title", "--skip-rows"]), 0);
             reads("--key-column=login", &unclear, &USERS, &["is skipped"]);
+        }
+        for title in ["Report,", "Users by name,\n,"] {
+            reads("--header", table(&format!("{title}\nkey,value")), &USERS, &["is skipped"]);
+            reads(
+                "--key-column=login",
+                table(&format!("{title}\nlogin,person")),
+                &USERS,
+                &["is skipped"],
+            );
         }
         assert_eq!(refuses("--header", table("Users, May\nkey,value"), &["title", "line=`2`"]), 0);
         assert_eq!(refuses("--header", table("Report"), &["title", "line=`2`"]), 0);
@@ -256,6 +265,24 @@ fn a_title_above_the_header_is_skipped_or_reported() {
     for rows in [2, 20] {
         refuses("--header --format=csv", "a|b\n".repeat(rows), &["only one column"]);
     }
+}
+
+#[test]
+fn rows_below_a_possible_header_are_never_dropped() {
+    for rows in [
+        [("name", "Ada"), ("city", "Wien")],
+        [("AT", ""), ("ID", "Indonesia")],
+        [("ada", "Ada"), ("bob", "Bob")],
+    ] {
+        let lines = rows.map(|(key, value)| format!("{key},{value}\n")).concat();
+        reads("--header", format!("Parameter,\n{lines}"), &rows, &["looks like a title"]);
+    }
+    reads(
+        "--header",
+        "term,antonym\nhot,cold\nkey,value\n",
+        &[("hot", "cold"), ("key", "value")],
+        &["like a header"],
+    );
 }
 
 #[test]
