@@ -48,6 +48,22 @@ pub struct Span {
     pub bytes: usize,
 }
 
+impl Span {
+    /// The engine's range and limits for the first page.
+    pub(super) fn bounds(&self, group: GroupId) -> (Range<Vec<u8>>, Measure) {
+        let all = keys::data_range(group);
+        let start = keys::data(group, &self.start);
+        let end = self.end.as_ref().map_or(all.end, |end| keys::data(group, end));
+        let measure = Measure {
+            items: self.pairs,
+            bytes: self.bytes,
+            whole: self.largest.saturating_add(REVISION),
+            head: REVISION,
+        };
+        (start..end, measure)
+    }
+}
+
 /// A partition at one moment, whatever is written meanwhile. What it reads, it reads from the disk: use it
 /// where blocking is allowed.
 pub struct Moment {
@@ -93,7 +109,7 @@ impl Moment {
     /// # Errors
     /// As [`get`](Moment::get).
     pub fn page(&self, span: &Span) -> Result<(Vec<Pair>, bool)> {
-        let (range, measure) = self.bounds(span);
+        let (range, measure) = span.bounds(self.group());
         let page = self.view.page(Family::Data, range, span.reverse, measure);
         self.replica.sound(page.and_then(parse_page))
     }
@@ -106,23 +122,9 @@ impl Moment {
         if span.bytes > SMALL_BYTES {
             return Ok(None);
         }
-        let (range, measure) = self.bounds(span);
+        let (range, measure) = span.bounds(self.group());
         let page = self.view.page_cached(Family::Data, range, span.reverse, measure);
         self.replica.sound(page.and_then(|page| page.map(parse_page).transpose()))
-    }
-
-    fn bounds(&self, span: &Span) -> (Range<Vec<u8>>, Measure) {
-        let group = self.group();
-        let all = keys::data_range(group);
-        let start = keys::data(group, &span.start);
-        let end = span.end.as_ref().map_or(all.end, |end| keys::data(group, end));
-        let measure = Measure {
-            items: span.pairs,
-            bytes: span.bytes,
-            whole: span.largest.saturating_add(REVISION),
-            head: REVISION,
-        };
-        (start..end, measure)
     }
 }
 

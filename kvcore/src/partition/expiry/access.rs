@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::apply::{Expires, Record};
 use super::sweep::{KEY_BYTES, KEYS, MOST_KEYS};
-use crate::engine::{Family, Measure, View, keys};
+use crate::engine::{Family, Item, Measure, View, keys};
 use crate::partition::elapsed::{LONGEST_TICK, micros};
 use crate::partition::records;
 use crate::partition::replica::Replica;
@@ -142,6 +142,11 @@ impl Replica {
                     false => (live, live_bytes) = (live + 1, live_bytes + key.len()),
                 }
             }
+            if let Some(first) = due.first()
+                && self.page_ends_before(span, first).await?
+            {
+                break;
+            }
             let logged = self.delete_due(due, deadline).await?;
             match page.items.last().filter(|_| logged && page.more) {
                 Some(last) if reverse => range.end = last.key.to_vec(),
@@ -150,6 +155,16 @@ impl Replica {
             }
         }
         Ok(())
+    }
+
+    async fn page_ends_before(&self, span: &Span, key: &[u8]) -> Result<bool> {
+        let (group, reverse) = (self.group().tag().group, span.reverse);
+        let (view, (range, measure)) =
+            (self.group().look(|| self.engine.view())?, span.bounds(group));
+        let read = self.readers.read(move || view.page(Family::Data, range, reverse, measure));
+        let (page, key) = (self.sound(read.await)?, keys::data(group, key));
+        let before = |last: &Item| if reverse { last.key > key } else { last.key < key };
+        Ok(page.more && page.items.last().is_some_and(before))
     }
 
     /// False only if no key of the span has an expiry. Does not block.

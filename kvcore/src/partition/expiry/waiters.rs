@@ -104,7 +104,10 @@ impl Replica {
         let key = command.mutation.key().cloned().unwrap_or_default();
         let release = self.write_in_turn(command, held, timeout);
         let Some((next, tell)) = self.waiters.take_first(&key) else {
-            return release.await.inspect(|_| self.waiters.wake(&key));
+            // Also after a conflict: an earlier, cancelled request may have released it.
+            let released = release.await;
+            self.waiters.wake(&key);
+            return released;
         };
         let acquire = async {
             match self.proposer.submit(next, Box::new(())).await {
@@ -117,7 +120,7 @@ impl Replica {
             }
         };
         let (released, acquired) = futures::future::join(release, acquire).await;
-        if released.is_ok() && !acquired {
+        if !acquired {
             self.waiters.wake(&key);
         }
         released

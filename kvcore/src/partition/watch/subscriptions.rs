@@ -213,13 +213,17 @@ impl Subscriptions {
     }
 
     /// Selects the unused subscriptions, least recently used first, and marks them as ending. Given the journal's floor,
-    /// it leaves those whose last cursor can still resume.
+    /// it leaves those whose last cursor can still resume. Cursors below the floor may use only half of the limit, because
+    /// after a restart nothing counts as unused and can make room.
     pub(super) fn select_unused(&mut self, floor: Option<u64>) -> Vec<Filter> {
         let recent = self.second().saturating_sub(UNUSED.as_secs() as u32);
+        let (weight, half) = (&self.weight, limits::SUBSCRIPTION_BYTES / 2);
         let keys = self.keys.iter_mut().map(|entry| (true, entry));
         let mut unused: Vec<_> = (keys.chain(self.prefixes.iter_mut().map(|entry| (false, entry))))
             .filter(|(_, (_, it))| {
-                let lost = floor.is_none_or(|floor| it.used_position < it.history.oldest(floor));
+                let crowded = weight.total() > half || weight.would_exceed(it.owner, 0, half);
+                let oldest = |floor| if crowded { floor } else { it.history.oldest(floor) };
+                let lost = floor.is_none_or(|floor| it.used_position < oldest(floor));
                 it.used_second == 0 || it.used_second < recent && lost
             })
             .collect();
@@ -286,5 +290,23 @@ mod tests {
 
         set.touch_all(10, false);
         assert_eq!(set.select_unused(Some(20)), []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unused_subscriptions_without_changes_leave_half_of_the_limit() {
+        let mut set = Subscriptions::default();
+        while !set.is_full_for(Owner::NONE, b"") {
+            let key = format!("{:01000}", set.len());
+            set.insert(filter(true, &key), History::new(5, true), Owner::NONE);
+        }
+        let full = set.len();
+        set.touch_all(10, true);
+        tokio::time::advance(2 * UNUSED).await;
+        while let unused @ [_, ..] = set.select_unused(Some(20)).as_slice() {
+            for Filter { exact, key } in unused {
+                set.remove(Filter { exact: *exact, key });
+            }
+        }
+        assert!((full / 3..=full / 2).contains(&set.len()), "{} of {full}", set.len());
     }
 }
