@@ -1,6 +1,7 @@
 """The result of `get_many` and `put_many`."""
 
 import contextlib
+from copy import deepcopy
 from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 _V = TypeVar("_V")
@@ -63,3 +64,12 @@ class ByKey(dict[bytes, _V]):
     def copy(self) -> Self:
         """Returns a shallow copy with the same lookups."""
         return type(self)(self)
+
+    __copy__ = copy
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        return type(self)(deepcopy(dict(self), memo))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # The reader of a pickle may have an older distkv, or none.
+        return dict, (dict(self),)

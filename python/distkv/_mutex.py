@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from . import _gevent
 from ._coordination import Fence
 from ._errors import ConflictError, Error, InvalidArgumentError
 from ._native import Client, Lock, timeout_seconds, to_bytes
@@ -35,6 +36,17 @@ def wait_limit(blocking: bool, timeout: Duration | None) -> float | None:
 def remaining(limit: float | None, started: float) -> float | None:
     """What is left of a wait."""
     return None if limit is None else max(0, limit - (time.monotonic() - started))
+
+
+def _acquire(local: threading.Lock, limit: float | None) -> bool:
+    # Without monkey patching, blocking here would also stop the greenlet that holds it.
+    started, pause = time.monotonic(), 0.001
+    while not local.acquire(blocking=False):
+        left = remaining(limit, started)
+        if left == 0 or not _gevent.sleep(min(pause, left or pause)):
+            return local.acquire(timeout=-1 if left is None else left)
+        pause = min(2 * pause, 0.02)
+    return True
 
 
 @dataclass
@@ -105,7 +117,7 @@ class Mutex(MutexBase):
     def acquire(self, blocking: bool = True, timeout: Duration | None = -1) -> bool:
         """Waits for the lock for up to `timeout` seconds (-1 or None: no limit), and returns whether it has it."""
         state, limit, started = self._state, wait_limit(blocking, timeout), time.monotonic()
-        if not state.local.acquire(timeout=-1 if limit is None else limit):
+        if not _acquire(state.local, limit):
             return False
         try:
             wait = remaining(limit, started)

@@ -73,13 +73,18 @@ def callbacks(node, db):
         db.put("nested", bytes(40_000))
         return str(int(value or 0) + 1)
 
+    mutex = distkv.Mutex(db, "mutex")
+
     def work(n):
+        with mutex:
+            db.put("guarded", str(int(db.get("guarded") or 0) + 1))
         db.transact(transfer, timeout=60)
         db.update("total", add, timeout=60)
         db.put_many((f"copy/{n}/{m}", str(db.increment("copies", timeout=60))) for m in range(2))
 
     gather(gevent.spawn(work, n) for n in range(30))
     assert (db["balance"], db["total"], db.count("copy/")) == (b"30", b"30", 60)
+    assert db["guarded"] == b"30"
 
 
 def shared_scan(node, db):
