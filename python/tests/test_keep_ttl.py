@@ -3,9 +3,8 @@
 import subprocess
 import sys
 
-import pytest
-
 import distkv
+import pytest
 
 PROGRAM = """
 import distkv

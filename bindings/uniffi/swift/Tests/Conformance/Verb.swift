@@ -225,7 +225,7 @@ extension Value {
         if case .record(let fields) = self { fields } else { nil }
     }
 
-    fileprivate var pair: (Data, Data)? {
+    var pair: (Data, Data)? {
         guard case .list(let pair) = self, pair.count == 2, let key = pair[0].data, let value = pair[1].data
         else { return nil }
         return (key, value)

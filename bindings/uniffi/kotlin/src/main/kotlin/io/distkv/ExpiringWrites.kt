@@ -91,7 +91,8 @@ public sealed class ExpiringWrites : Partitions() {
         lease: LeaseRef? = null,
         keepTtl: Boolean = false,
         byPartition: Boolean = false,
-    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
+    ): List<Long> =
+        putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
 
     /** The same for text. */
     @JvmName("putManyOfText")
@@ -102,7 +103,8 @@ public sealed class ExpiringWrites : Partitions() {
         lease: LeaseRef? = null,
         keepTtl: Boolean = false,
         byPartition: Boolean = false,
-    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
+    ): List<Long> =
+        putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
 
     /** The same for text. */
     @JvmName("putManyWithTextKeys")
@@ -113,7 +115,8 @@ public sealed class ExpiringWrites : Partitions() {
         lease: LeaseRef? = null,
         keepTtl: Boolean = false,
         byPartition: Boolean = false,
-    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
+    ): List<Long> =
+        putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
 
     /** The same for text. */
     @JvmName("putManyWithTextValues")
@@ -124,9 +127,11 @@ public sealed class ExpiringWrites : Partitions() {
         lease: LeaseRef? = null,
         keepTtl: Boolean = false,
         byPartition: Boolean = false,
-    ): List<Long> = putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
+    ): List<Long> =
+        putAll(pairs.map { (key, value) -> Change.Put(key, value) }, timeout, byPartition, expiry(ttl, lease, keepTtl))
 
     /** [Client.update] for a key that expires: [ttl] restarts its TTL, and [keepTtl] keeps its TTL or lease. */
+    @OverloadResolutionByLambdaReturnType
     public suspend fun update(
         key: ByteArray,
         timeout: Duration? = null,
@@ -147,6 +152,7 @@ public sealed class ExpiringWrites : Partitions() {
     ): Long? = update(key.utf8(), timeout, ttl, keepTtl, change)
 
     /** The same for text. */
+    @OverloadResolutionByLambdaReturnType
     public suspend fun update(
         key: String,
         timeout: Duration? = null,
