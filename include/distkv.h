@@ -302,7 +302,7 @@ typedef struct distkv_lease distkv_lease;
 
 /**
  * An acquired lock, or the leadership of an election. By default the library renews it in the background. Freeing it
- * or closing its client releases it. May be used from any number of threads at once.
+ * releases it. May be used from any number of threads at once.
  */
 typedef struct distkv_lock distkv_lock;
 

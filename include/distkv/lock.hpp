@@ -16,7 +16,7 @@ namespace distkv {
 
 /// A lock from client::lock or client::try_lock, or the leadership from client::campaign. The library renews it in the
 /// background. Unless `release` or `release_async` was called, the destructor releases it and blocks for up to the
-/// client's timeout (but not inside a callback). Closing the client releases it too. Thread-safe.
+/// client's timeout (but not inside a callback). Thread-safe.
 class [[nodiscard]] lock {
 public:
     /// Takes over a lock of the C interface.

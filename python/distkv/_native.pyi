@@ -1270,8 +1270,8 @@ class Lock:
     """An acquired lock, or the leadership of an election; `Client.lock`, `try_lock` and `campaign` return it.
     Any thread may use it.
 
-    It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so do closing its
-    client and, with a RuntimeWarning, garbage collection. It can be lost at any time, so pass it as `fence=` to the
+    It is renewed in the background, without the GIL. Leaving its `with` block releases it, and so does
+    garbage collection, with a RuntimeWarning. It can be lost at any time, so pass it as `fence=` to the
     writes that it protects.
 
     It is one acquisition, so a second `with` block raises InvalidArgumentError. `Mutex` is reusable.

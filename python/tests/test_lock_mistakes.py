@@ -4,6 +4,8 @@ import asyncio
 import json
 import os
 import socket
+import subprocess
+import sys
 
 import distkv
 import pytest
@@ -107,11 +109,19 @@ def test_a_cancelled_release_completes(kv, own):
     asyncio.run(main())
 
 
-def test_closing_a_client_releases_its_locks_and_leaves_its_leases(node, db, own):
-    with distkv.connect(node.address) as other:
-        lock, lease = other.lock(own, ttl=600), other.lease(600)
-        other.put(own, "", lease=lease)
-    assert lock.lost and db.lock(own, timeout=WAIT).release()
+def test_closing_a_client_leaves_its_locks_and_leases_and_warns_once(node, db, own):
+    program = """if True:
+        import distkv, sys
+        with distkv.connect(sys.argv[1]) as db:
+            locks, lease = [db.lock(sys.argv[2] + name, ttl=600) for name in "ab"], db.lease(600)
+            db.put(sys.argv[2], "", lease=lease)
+        assert locks[0].lost
+    """
+    name = os.fsdecode(own)
+    command = [sys.executable, "-c", program, node.address, name]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT, check=True)
+    assert done.stderr.count("closed while it held a lock") == 1
+    assert db.try_lock(name + "a") is None
     assert own in db
 
 

@@ -18,7 +18,7 @@ use crate::transaction::{self, distkv_transaction};
 use crate::{bytes, guard, handles, lease};
 
 /// An acquired lock, or the leadership of an election. By default the library renews it in the background. Freeing it
-/// or closing its client releases it. May be used from any number of threads at once.
+/// releases it. May be used from any number of threads at once.
 pub struct distkv_lock {
     lock: Slot<Lock>,
     fence: Fence,

@@ -465,7 +465,7 @@ impl Inner {
             // On this thread rather than on one of its own: its threads are gone when this returns.
             drop(runtime);
         };
-        if let Some(releases) = self.client.release_locks() {
+        if let Some(releases) = self.client.finish_releases() {
             if Handle::try_current().is_ok() || may_wait().is_err() {
                 return drop(Op::signal(&self.handle, releases.map(|()| disconnect()).boxed()));
             }

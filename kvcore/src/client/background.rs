@@ -63,8 +63,8 @@ impl Background {
 }
 
 impl Client {
-    /// Stops all renewal and starts to release the locks. The future, if any, waits briefly for all pending releases.
-    pub fn release_locks(&self) -> Option<impl Future<Output = ()> + use<>> {
+    /// Stops all renewal. The future, if any, waits briefly for all pending releases.
+    pub fn finish_releases(&self) -> Option<impl Future<Output = ()> + use<>> {
         self.background.closing.send_replace(true);
         let background = self.background.clone();
         let pending = move || Arc::strong_count(&background.releasing) > 1;

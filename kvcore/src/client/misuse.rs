@@ -25,6 +25,8 @@ pub enum Misuse {
     DeletedLock,
     /// An increment or update without TTL options removed an expiry.
     RemovedExpiry,
+    /// A client was closed while it held a lock.
+    ClosedWithLock,
 }
 
 impl Misuse {
@@ -46,7 +48,10 @@ impl Misuse {
                 "a write is not fenced because its `fence` argument is no lock; check that the lock was acquired, or omit the argument"
             }
             Misuse::RemovedExpiry => {
-                "an increment or update removed the ttl or lease of its key, which is now permanent; set keep_ttl to true to keep it, or to false if this is intended"
+                "an increment or update removed the ttl or lease of its key, which is now permanent; pass ttl for a counter that expires, or set keep_ttl to true to keep the expiry, or to false if this is intended"
+            }
+            Misuse::ClosedWithLock => {
+                "a client was closed while it held a lock or leadership, which stays taken until its ttl ends; release it before closing"
             }
             Misuse::DeletedLock => {
                 "a bulk delete removes a held lock or leadership, so a second holder can acquire it; use delete_prefix_keeping_locks, clear(keep_locks=True) in Python, or --keep-locks"

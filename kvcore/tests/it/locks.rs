@@ -36,19 +36,20 @@ fn a_cancelled_release_or_revoke_completes() {
 fn closing_a_client_does_not_leave_its_lock_with_its_own_waiter() {
     let cluster = Cluster::start(1, 1, false);
     let client = thin(&cluster);
-    let _lock = client.lock("name".into(), HOUR, None).wait().unwrap();
+    let lock = client.lock("name".into(), HOUR, None).wait().unwrap();
     let _waiter = client.lock("name".into(), HOUR, None);
     eventually("it waits", || metric(cluster.node(0), "lock_waiters") == 1);
+    drop(lock);
     client.close();
     wait_until_empty(&cluster.client(0));
     cluster.close();
 }
 
 #[test]
-fn closing_a_client_in_an_asynchronous_task_releases_its_lock() {
+fn closing_a_client_in_an_asynchronous_task_finishes_a_release() {
     let cluster = Cluster::start(1, 1, false);
     let client = thin(&cluster);
-    let _lock = client.lock("name".into(), HOUR, None).wait().unwrap();
+    drop(client.lock("name".into(), HOUR, None).wait().unwrap());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async { client.close() });
     wait_until_empty(&cluster.client(0));

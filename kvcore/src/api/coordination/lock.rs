@@ -31,7 +31,7 @@ pub struct LockOptions {
 ///
 /// A holder that is paused can lose it without noticing, so writes that depend on it should carry its
 /// [`fence`](Lock::fence). Cheap to clone and usable from any thread. Dropping the last clone releases it in the background.
-/// Closing its client releases it too.
+/// If its client is closed first, it expires after its TTL, with a warning.
 #[derive(Clone)]
 #[must_use = "dropping a lock releases it"]
 pub struct Lock {

@@ -12,6 +12,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::client::misuse::Misuse;
 use crate::client::operations::Client;
 use crate::types::expiry::{Fence, LeaseId};
 use crate::types::{Error, Kind, Result};
@@ -219,18 +220,21 @@ impl Holder {
             (shared.stage.subscribe(), client.background.closing.subscribe());
         let task = async move {
             let shared = renewing.0.clone();
+            let mut left_held = false;
             tokio::select! {
                 biased;
                 _ = stage.changed() => {}
                 _ = closing.wait_for(|closing| *closing) => {
-                    // A lease expires instead, so that its keys outlast a restart of the program.
-                    if !shared.is_lock() {
-                        shared.advance(Stage::Held, Stage::Ended);
-                    }
+                    // It expires: a lock's holder may still be working, and a lease's keys outlast a restart.
+                    shared.advance(Stage::Held, Stage::Ended);
+                    left_held = shared.is_lock() && !shared.remaining().is_zero();
                 }
                 () = shared.renew(), if renewal == Renewal::Automatic => {}
             }
             drop(renewing);
+            if left_held {
+                Misuse::ClosedWithLock.warn_async().await;
+            }
             let settled = stage.wait_for(|stage| *stage != Stage::Releasing);
             if settled.await.is_ok_and(|stage| *stage != Stage::Ended) {
                 // If this fails, it expires.
@@ -288,9 +292,9 @@ impl Holder {
     /// Stops renewing at once. The future releases it, and returns whether a lock was still held. If it fails or is
     /// dropped, the release continues in the background.
     pub fn release(&self, timeout: Duration) -> impl Future<Output = Result<bool>> + use<> {
+        self.shared.advance(Stage::Held, Stage::Releasing);
         self.shared.lost.send_replace(true);
         self.entered.store(true, Ordering::Relaxed);
-        self.shared.advance(Stage::Held, Stage::Releasing);
         let releasing = Releasing(self.shared.clone());
         async move {
             let held = releasing.0.release(timeout).await?;

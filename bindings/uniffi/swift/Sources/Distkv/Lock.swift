@@ -1,7 +1,7 @@
 internal import DistkvFFI
 import Foundation
 
-/// An acquired lock or a won election. By default it is renewed in the background. Closing its client releases it.
+/// An acquired lock or a won election. By default it is renewed in the background, until its client is closed.
 /// Dropping the last reference releases it in the background, with a warning.
 ///
 /// Pass it as the `fence` of writes that must fail once it is lost.

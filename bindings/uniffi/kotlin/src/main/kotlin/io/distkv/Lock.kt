@@ -8,7 +8,7 @@ import kotlin.contracts.InvocationKind
 import kotlin.contracts.contract
 
 /**
- * An acquired lock or a won election. By default it is renewed in the background. Closing its client releases it.
+ * An acquired lock or a won election. By default it is renewed in the background, until its client is closed.
  *
  * Pass it as the `fence` of writes that must fail once it is lost. Coroutines and threads may share it.
  */
