@@ -15,7 +15,14 @@ RUNNERS = {
 }
 # Two released tests assert that the next API version is refused, which any addition to the ABI makes false.
 # They are compiled with a version that no library has. One asserts that a scan with a prefix and a start is refused.
+# One asserts that calls refuse a TTL or lease. It now checks only the options that each still does not support.
+REFUSED = "EXPECT(invalid, option, "
 REFUSAL_EDITS = {
+    f"{REFUSED}distkv_client_put_many(": f'if (strstr(option, "fence")) {REFUSED}distkv_client_put_many(',
+    **{
+        REFUSED + call: f'if (!strstr(option, "ttl")) {REFUSED}{call}'
+        for call in ("distkv_client_update(", "finish(distkv_client_update_async(", "distkv_client_increment(")
+    },
     "client.scan(options).error().code() == distkv::errc::invalid_argument": "client.scan(options).ok()",
     '"asked=`2`", distkv_node_open_v(2,': '"asked=", distkv_node_open_v(UINT32_MAX,',
     "_v(DISTKV_API_VERSION + 1,": "_v(UINT32_MAX,",

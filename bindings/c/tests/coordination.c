@@ -157,7 +157,7 @@ static void put_one(distkv_update *update, bool found, distkv_slice value, void 
     distkv_update_put(update, T("1"));
 }
 
-/* The writes that support neither an expiry nor a fence. */
+/* The writes that do not support the option. */
 static void plain_writes_reject(const distkv_options *options, const char *option)
 {
     const int invalid = DISTKV_INVALID_ARGUMENT;
@@ -167,10 +167,14 @@ static void plain_writes_reject(const distkv_options *options, const char *optio
     distkv_batch *batch = distkv_batch_new();
     OK(distkv_batch_put(batch, key, key));
     EXPECT(invalid, option, distkv_client_batch(client, batch, options, &answers));
-    EXPECT(invalid, option, distkv_client_put_many(client, &key, &key, 1, options, &answers));
-    EXPECT(invalid, option, distkv_client_update(client, key, put_one, NULL, options, NULL));
-    EXPECT(invalid, option, finish(distkv_client_update_async(client, key, put_one, NULL, NULL, options)));
-    EXPECT(invalid, option, distkv_client_increment(client, key, 1, options, NULL));
+    if (strstr(option, "fence")) {
+        EXPECT(invalid, option, distkv_client_put_many(client, &key, &key, 1, options, &answers));
+    }
+    if (!strstr(option, "ttl")) {
+        EXPECT(invalid, option, distkv_client_update(client, key, put_one, NULL, options, NULL));
+        EXPECT(invalid, option, finish(distkv_client_update_async(client, key, put_one, NULL, NULL, options)));
+        EXPECT(invalid, option, distkv_client_increment(client, key, 1, options, NULL));
+    }
     EXPECT(invalid, option, distkv_client_delete_prefix(client, key, false, options, NULL));
     EXPECT(invalid, option, distkv_client_set_ttl(client, key, LONG_MS, options, NULL));
     EXPECT(invalid, option, distkv_client_begin_transaction(client, options, &transaction));
