@@ -247,6 +247,7 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant NoReadLock
 	$(SIM) --seeds 200 --plant LostDecision
 	$(SIM) --seeds 200 --plant IgnoredLock
+	$(SIM) --seeds 200 --plant NoDeletionList
 	$(SIM) --seeds 200 --plant DroppedEvent
 	$(SIM) --seeds 200 --plant EarlyExpiry
 	$(SIM) --seeds 200 --plant UnloggedExpiry

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::operations::Client;
+use super::transaction::validate::DeletionCounts;
 use super::watch::Hub;
 
 /// The longest that closing a client waits for releases.
@@ -22,6 +23,7 @@ pub(super) struct Background {
     tasks: Mutex<Option<JoinSet<()>>>,
     /// Whether a node has reported that a write removed an expiry.
     pub(super) removed_expiry: AtomicBool,
+    pub(super) deletion_counts: DeletionCounts,
     pub(super) hub: Hub,
     /// Each task that may have something to release holds a clone.
     releasing: Arc<()>,
@@ -34,6 +36,7 @@ impl Default for Background {
         Background {
             tasks: Mutex::new(Some(JoinSet::new())),
             removed_expiry: AtomicBool::default(),
+            deletion_counts: DeletionCounts::default(),
             hub: Hub::default(),
             releasing: Arc::default(),
             closing: watch::Sender::new(false),

@@ -382,6 +382,7 @@ impl Client {
                 if executed.had_expiry {
                     self.background.removed_expiry.store(true, Ordering::Relaxed);
                 }
+                self.background.deletion_counts.learn(&executed.deletion_counts);
                 self.layout.learn(executed.leaves.iter().copied());
                 Ok(executed)
             }

@@ -16,7 +16,7 @@ use super::readers::{ReadPools, Readers};
 use super::records;
 use super::sessions::{Sessions, Verdict, untimely};
 use super::split::{self, Tracker};
-use super::transactions::{self, Locks};
+use super::transactions::{self, Deletions, Locks};
 use super::watch::{Feed, Journal};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
@@ -52,6 +52,7 @@ pub(super) struct Partition {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) header: Header,
     pub(super) locks: Locks,
+    pub(super) deletions: Deletions,
     pub(super) expiry: expiry::apply::State,
     pub(super) journal: Journal,
     pub(super) restore: Restore,
@@ -106,6 +107,7 @@ impl Partition {
             engine,
             header: Header::default(),
             locks: Locks::default(),
+            deletions: Deletions::default(),
             expiry: expiry::apply::State::default(),
             journal: Journal::new(group, Feed::default()),
             restore: Restore::default(),
@@ -217,6 +219,7 @@ impl Partition {
         batch: &mut Batch,
     ) -> Result<()> {
         batch.delete(Family::Data, keys::data(self.group, key));
+        self.deletions.push(key);
         self.journal.note(key, None, revision);
         self.clear_expiries(key, revision, batch)
     }
@@ -278,6 +281,7 @@ pub(crate) fn state_machine(partition: PartitionId, engine: Arc<dyn Engine>) -> 
 impl Apply for Partition {
     fn load(&mut self) -> Result<()> {
         let view = self.engine.view()?;
+        self.deletions.skip(1);
         self.header = Header::read(view.as_ref(), self.group)?;
         self.log_time.reached(self.header.time_ms);
         transactions::apply::load(&self.locks, view.as_ref(), self.group)?;
@@ -330,6 +334,7 @@ impl Apply for Partition {
     fn written(&mut self) {
         self.unwritten = Unwritten::default();
         self.prefetched = HashMap::new();
+        self.deletions.written();
         self.locks.written();
         self.expiry.written();
         self.journal.written();

@@ -18,7 +18,7 @@ use super::propose::Proposer;
 use super::read_index::Barrier;
 use super::readers::{ReadPools, Readers};
 use super::split::Tracker;
-use super::transactions::{Locks, Reservations, TURN_WAIT};
+use super::transactions::{Deletions, Locks, Reservations, TURN_WAIT};
 use super::view::{Moment, Span, Value};
 use super::watch::Feed;
 use crate::engine::{Engine, Family, View, keys};
@@ -70,6 +70,7 @@ pub struct Replica {
     group: Group,
     pub(super) proposer: Proposer,
     pub(super) locks: Locks,
+    pub(super) deletions: Deletions,
     pub(super) reservations: Reservations,
     pub(super) seam: Seam,
     pub(super) barrier: Barrier,
@@ -104,6 +105,8 @@ impl Replica {
         );
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
         let (locks, feed) = (apply.locks.clone(), apply.journal.feed.clone());
+        let deletions = apply.deletions.clone();
+        deletions.skip(options.seam.entropy.next_u64());
         let (restoring, tracker) = (apply.restore.flag(), apply.tracker.clone());
         let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone(), options.expiry);
@@ -127,6 +130,7 @@ impl Replica {
             proposer,
             reservations: Reservations::new(locks.clone()),
             locks,
+            deletions,
             seam: options.seam,
             barrier,
             confirmer: options.confirmer,
@@ -389,7 +393,7 @@ impl Replica {
         }
     }
 
-    async fn wait_for(&self, writers: BTreeSet<AttemptId>) -> Result<()> {
+    pub(super) async fn wait_for(&self, writers: BTreeSet<AttemptId>) -> Result<()> {
         match self.locks.resolved(writers, Instant::now() + LOCK_WAIT).await {
             true => Ok(()),
             false => Err(Error::locked().with("partition", self.partition)),

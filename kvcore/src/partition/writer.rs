@@ -23,7 +23,7 @@ impl Replica {
     /// # Errors
     /// `Unavailable` if it does not lead or a key is locked, `Overloaded`, `SessionExpired`, `Timeout`, `Internal`.
     pub async fn write(&self, command: Command, held: Box<dyn Send>) -> Result<Outcome> {
-        self.expire_before(&command.mutation).await?;
+        self.expire_accessed(command.mutation.observed()).await?;
         let write = trace_span!(target: "stages", "write");
         self.proposer.propose(command, held).instrument(write).await
     }
@@ -82,7 +82,7 @@ impl Replica {
         if self.must_wait(&command.mutation, priority) {
             return Ok(Outcome::Contended);
         }
-        self.expire_before(&command.mutation).await?;
+        self.expire_accessed(command.mutation.observed()).await?;
         let outcome = self
             .proposer
             .submit(command, held)

@@ -29,6 +29,8 @@ pub enum Bug {
     LostDecision,
     /// Reads do not wait for write locks.
     IgnoredLock,
+    /// The validation of a read-only transaction ignores recent deletions.
+    NoDeletionList,
     /// A watch skips a change after a failed poll.
     DroppedEvent,
     /// Elapsed time follows the wall clock.

@@ -101,6 +101,7 @@ const MESSAGES: &[(&str, &str, Needs)] = &[
         r#"{"commit": {"checks": [{"key": {"key": "a2V5"}}], "writes": [{"key": "a2V5"}]}}"#,
         ReadWrite,
     ),
+    ("execute", r#"{"validate": {"commit": {"checks": [{"key": {"key": "a2V5"}}]}}}"#, Read),
     ("execute", r#"{"reserve": {"commit": {"checks": [{"key": {"key": "a2V5"}}]}}}"#, Read),
     ("execute", r#"{"reserve": {"commit": {"writes": [{"key": "a2V5"}]}}}"#, Write),
     ("execute", r#"{"participate": {}}"#, Node),

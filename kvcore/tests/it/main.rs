@@ -23,6 +23,7 @@ mod once;
 mod plain;
 mod protocol;
 mod read_batches;
+mod read_only_transactions;
 mod replacement;
 mod replica_ids;
 mod replicas;

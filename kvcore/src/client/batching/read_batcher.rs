@@ -263,6 +263,7 @@ impl Client {
         let error = match peer.call(execute.into(), timeout).await {
             Ok(reply::Body::Executed(executed)) => {
                 router.heard(None, &executed);
+                self.background.deletion_counts.learn(&executed.deletion_counts);
                 return deliver(reads, executed.result);
             }
             Ok(_) => return reads,

@@ -2,6 +2,7 @@
 //!
 //! - `buffer` collects the reads and writes of one attempt.
 //! - `commit` sends them as one request.
+//! - `validate` checks the reads of an attempt that writes nothing.
 //! - `loops` ends a function that loops on inconsistent reads.
 //!
 //! An attempt takes no locks, so a client that dies leaves none. After a conflict it reserves its keys at their leaders,
@@ -11,6 +12,7 @@ mod buffer;
 pub(super) mod commit;
 mod increment;
 mod loops;
+pub(super) mod validate;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use tokio::time::Instant;
 
 use self::buffer::{Buffer, Range, Read};
 use self::commit::fenced;
-use self::commit::{Turn, naming, nothing_applied};
+use self::commit::{Turn, nothing_applied};
 use super::kv::multi_key::Grouping;
 use super::kv::scan::{Query, Scan, just_behind};
 use super::operations::Client;
@@ -31,7 +33,7 @@ use super::retry::LONGEST;
 use crate::rpc::convert;
 use crate::rpc::message::{self, executed};
 use crate::types::expiry::{Expiry, Fence};
-use crate::types::transaction::{Check, Part};
+use crate::types::transaction::Part;
 use crate::types::{Error, Freshness, Kind, PartitionId, Result, limits};
 
 /// The timeouts of a reservation request, which waits for its turn, and of a release.
@@ -45,8 +47,6 @@ const PAUSE: Duration = Duration::from_millis(5);
 const AT_ONCE: usize = 64;
 /// A request of a retry with less time than this would probably end with an unknown outcome.
 const LEAST_FOR_RETRY: Duration = Duration::from_millis(50);
-/// Up to this many bytes, reading the keys again is cheaper than a commit.
-const REREAD_BYTES: usize = 1024 * 1024;
 
 /// One attempt of a transaction. Cheap to clone; clones share the attempt.
 #[derive(Clone)]
@@ -322,26 +322,6 @@ impl Transaction {
 
     async fn commit(&self, part: Part) -> Result<()> {
         self.client.commit_in_turn(None, part, self.turn, self.left()?).await.map(drop)
-    }
-
-    /// Checks that all reads held at one moment.
-    async fn validate(&self, buffer: &Buffer, part: &Part) -> Result<()> {
-        if buffer.ranges.is_empty() && buffer.reads.len() <= 1 {
-            return Ok(());
-        }
-        // A revision never recurs, so an unchanged one held all along. An absent key may have existed in between.
-        let present = buffer.ranges.is_empty() && buffer.reads.values().all(Option::is_some);
-        if !present || buffer.read_bytes > REREAD_BYTES {
-            return self.commit(Part { checks: part.checks.clone(), ..Part::default() }).await;
-        }
-        let again = self.read(&Vec::from_iter(buffer.reads.keys().cloned())).await?;
-        for ((index, check), read) in part.checks.iter().zip(again) {
-            let current = read.map_or(0, |(_, revision)| revision);
-            if !matches!(check, Check::Revision { revision, .. } if *revision == current) {
-                return Err(naming(Error::check_failed(*index, Some(current)), check));
-            }
-        }
-        Ok(())
     }
 
     /// Waits for the transaction's turn, for as long as it waits for reservations at all. False if no time is left.

@@ -101,7 +101,7 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
             changes.iter().try_for_each(|change| covered(Permission::Write, &change.key))
         }
         Needs::Commit(commit) => transaction(commit),
-        Needs::Reserve(reserve) => reserve.commit.iter().try_for_each(transaction),
+        Needs::AsCommit(commit) => commit.into_iter().try_for_each(transaction),
         Needs::Unknown => {
             Err(Error::new(Kind::Unsupported, "this node does not know the operation; upgrade it"))
         }

@@ -66,10 +66,10 @@ fn partition_of(limits: &Limits, layout: &Layout, route: Route<'_>) -> Result<Pa
             }
             Ok(part.home(layout))
         }
-        Route::Reserved(reserve) => {
-            let part = convert::part_of(convert::required(reserve.commit.as_ref(), "commit")?)?;
+        Route::Part(partition, commit) => {
+            let part = convert::part_of(convert::required(commit, "commit")?)?;
             limits.check_transaction(&part)?;
-            named(layout, reserve.partition, keys(&part))
+            named(layout, partition, keys(&part))
         }
         Route::Here | Route::Replica(..) => {
             Err(Error::internal("the request has no single partition"))

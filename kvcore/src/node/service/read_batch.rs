@@ -13,7 +13,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
-use super::reads::{page, span, value};
+use super::reads::{deletion_count, page, span, value};
 use super::replica_checks::{damaged, named, serves};
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
@@ -100,8 +100,13 @@ pub(super) async fn run(
         let restoring = partitions.iter().zip(&mut results).filter(|(of, _)| *of == partition);
         restoring.for_each(|(_, result)| result.result = None);
     }
+    let found =
+        |read: &message::ReadResult| matches!(&read.result, Some(Answer::Value(it)) if it.found);
+    let counted = needs_leader && !results.iter().all(found);
+    let deletion_counts =
+        ready.values().filter(|_| counted).map(|it| deletion_count(&it.0)).collect();
     let result = Some(executed::Result::ReadResults(message::ReadResults { results }));
-    Ok(cluster.executed(result))
+    Ok(message::Executed { deletion_counts, ..cluster.executed(result) })
 }
 
 /// The partition of each read of a valid batch.

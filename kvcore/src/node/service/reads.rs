@@ -8,6 +8,7 @@ use super::coordination;
 use super::replica_checks::damaged;
 use crate::node::context::KvService;
 use crate::partition::{Moment, Pair, Replica, Span, Value};
+use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{Consistency, Error, Freshness, Result, Room, limits};
@@ -26,7 +27,24 @@ pub(super) async fn read(
     let found = find(service, replica, execute, freshness.consistency, room).await;
     let result = found.map_err(|error| damaged(&service.cluster, &service.host, replica, error))?;
     replica.check_restored()?;
-    Ok(service.cluster.executed(Some(result)))
+    let shows_absence = match &result {
+        executed::Result::Value(value) => !value.found,
+        executed::Result::Values(all) => all.values.iter().any(|value| !value.found),
+        other => matches!(other, executed::Result::Page(_)),
+    };
+    let mut executed = service.cluster.executed(Some(result));
+    if shows_absence && !freshness.anywhere() {
+        executed.deletion_counts.push(deletion_count(replica));
+    }
+    Ok(executed)
+}
+
+/// What a transaction needs to validate that keys stay absent.
+pub(super) fn deletion_count(leader: &Replica) -> message::DeletionCount {
+    message::DeletionCount {
+        partition: leader.partition().0.into(),
+        count: leader.deletion_count(),
+    }
 }
 
 async fn find(
@@ -65,6 +83,11 @@ async fn find(
         Some(execute::Operation::Coordinate(message::Coordinate {
             step: Some(Step::ReadTtls(read)),
         })) => Box::pin(coordination::read_ttls(service, replica, read.keys.clone(), wanted)).await,
+        Some(execute::Operation::Validate(message::Validate { commit, since, .. })) => {
+            let part = convert::part_of(convert::required(commit.as_ref(), "commit")?)?;
+            let held = Box::pin(replica.validate(part, *since, &service.host.reads.lookups));
+            Ok(executed::Result::Validated(held.await?))
+        }
         _ => Err(Error::internal("the operation is not a read")),
     }
 }

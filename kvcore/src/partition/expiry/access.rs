@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, Ready, ready};
 use tokio::time::Instant;
 
 use super::apply::{Expires, Record};
@@ -19,7 +19,7 @@ use crate::partition::records;
 use crate::partition::replica::Replica;
 use crate::partition::view::Span;
 use crate::types::transaction::Access;
-use crate::types::{Bug, Consistency, Mutation, Result, planted};
+use crate::types::{Bug, Consistency, Result, planted};
 
 /// The longest that expiry delays an operation, and the longest that it waits for a transaction's lock.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -77,13 +77,16 @@ impl Replica {
         Ok(record.iter().any(|(of, _)| Some(*of) == current))
     }
 
-    /// Deletes the overdue keys on which the outcome of a write depends.
-    pub(in crate::partition) async fn expire_before(&self, mutation: &Mutation) -> Result<()> {
+    /// Deletes the overdue keys on which the outcome of a write or of checks depends.
+    pub(in crate::partition) fn expire_accessed<'a>(
+        &self,
+        accesses: impl Iterator<Item = Access<'a>>,
+    ) -> Either<Ready<Result<()>>, BoxFuture<'_, Result<()>>> {
         if self.due_until(Consistency::Linearizable).is_none() {
-            return Ok(());
+            return Either::Left(ready(Ok(())));
         }
         let (mut keys, mut spans) = (Vec::new(), Vec::new());
-        for access in mutation.observed() {
+        for access in accesses {
             match access {
                 Access::Read(key) | Access::Write(key) => keys.push(Bytes::copy_from_slice(key)),
                 Access::Range(start, end) => spans.push((start, end)),
@@ -98,7 +101,7 @@ impl Replica {
             pairs: keys.len() + 1,
             bytes: usize::MAX,
         }));
-        self.expire_on_access(&keys, &spans).await
+        Either::Right(async move { self.expire_on_access(&keys, &spans).await }.boxed())
     }
 
     /// Deletes the overdue ones among the keys, and among those of the first page of each span.

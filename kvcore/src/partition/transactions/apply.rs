@@ -3,22 +3,24 @@
 //! Invariants: an attempt prepares at most once in a partition. It commits only through one command at its home, which
 //! also stores a commit record for each participant with writes. An attempt that was reported as aborted never commits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::checks::{self, Checked, Named};
 use super::locks::{Locks, Table};
-use crate::engine::{Batch, Family, Measure, View, keys};
-use crate::partition::apply::{Partition, REVISION};
+use crate::engine::{Batch, Family, View, keys};
+use crate::partition::apply::Partition;
 use crate::raft::blocking_in_place;
 use crate::types::command::Written;
-use crate::types::transaction::{Access, AttemptId, Check, Part, Step, Votes};
+use crate::types::transaction::{Access, AttemptId, Part, Step, Votes};
 use crate::types::{
     Bug, Change, Error, GroupId, Kind, Outcome, PartitionId, Result, Revision, limits, planted,
 };
 
-/// Records or keys that are read at once.
+/// Records that are read at once.
 const PAGE: usize = 1024;
 
 /// What a partition stores about transactions. Engine keys only make the records unique.
@@ -233,78 +235,25 @@ impl Partition {
     }
 
     fn failed_check(&mut self, part: &Part<&[u8]>, batch: &Batch) -> Result<Option<Outcome>> {
-        let (mut ranges, mut failed) = (Vec::new(), None);
-        for &(index, ref check) in &part.checks {
-            match *check {
-                Check::Range { start, end } => ranges.push((start, end, index)),
-                Check::Revision { key, revision } => {
-                    let current = self.stored(key, batch)?.revision;
-                    if current != revision {
-                        failed =
-                            Some(Outcome::CheckFailed { check: index, revision: Some(current) });
-                        break;
-                    }
-                }
-            }
-        }
-        // In key order, so that overlapping ranges are read once.
-        ranges.sort_unstable();
-        let (mut named, mut read_up_to) = (None, &[][..]);
-        for (start, end, check) in ranges {
-            let named = named.get_or_insert_with(|| self.named_keys(part));
-            if self.has_other_key(start.max(read_up_to), end, named, batch)? {
-                return Ok(Some(Outcome::CheckFailed { check, revision: None }));
-            }
-            let Some(end) = end else { break };
-            read_up_to = read_up_to.max(end);
-        }
-        Ok(failed)
-    }
-
-    /// The engine keys of the revision checks.
-    fn named_keys(&self, part: &Part<&[u8]>) -> BTreeSet<Vec<u8>> {
-        let named = part.checks.iter().filter_map(|(_, check)| match check {
-            Check::Revision { key, .. } => Some(keys::data(self.group, key)),
-            Check::Range { .. } => None,
-        });
-        named.collect()
-    }
-
-    /// Whether a range holds a key that is not named. It stops at the first, so it reads few keys besides the named ones.
-    fn has_other_key(
-        &mut self,
-        start: &[u8],
-        end: Option<&[u8]>,
-        named: &BTreeSet<Vec<u8>>,
-        batch: &Batch,
-    ) -> Result<bool> {
         let group = self.group;
-        let end = end.map_or_else(|| keys::data_range(group).end, |end| keys::data(group, end));
-        let mut range = keys::data(group, start)..end;
-        if range.is_empty() {
-            return Ok(false);
-        }
-        let unwritten = self.unwritten.of(batch);
+        checks::first_failed(&mut (self, batch), group, &part.checks)
+    }
+}
+
+/// The state including the batch under construction.
+impl Checked for (&mut Partition, &Batch) {
+    fn revision(&mut self, key: &[u8]) -> Result<Revision> {
+        Ok(self.0.stored(key, self.1)?.revision)
+    }
+
+    fn has_other_key(&mut self, range: Range<Vec<u8>>, named: &Named) -> Result<bool> {
+        let unwritten = self.0.unwritten.of(self.1);
         let added = |key: &Vec<u8>| range.contains(key) && !named.contains(key);
         if unwritten.iter().any(|(key, stored)| stored.revision != 0 && added(key)) {
             return Ok(true);
         }
-        let items = (named.len() + 16).min(PAGE);
-        let measure = Measure { items, bytes: limits::PAGE_BYTES, whole: REVISION, head: REVISION };
-        let view = self.engine.view()?;
-        blocking_in_place(|| {
-            loop {
-                let page = view.page(Family::Data, range.clone(), false, measure)?;
-                let mut keys = page.items.iter().map(|item| item.key.as_ref());
-                if keys.any(|key| !named.contains(key) && !unwritten.contains_key(key)) {
-                    return Ok(true);
-                }
-                match page.items.last().filter(|_| page.more) {
-                    Some(last) => range.start = [last.key.as_ref(), &[0]].concat(),
-                    None => return Ok(false),
-                }
-            }
-        })
+        let (view, replaced) = (self.0.engine.view()?, |key: &[u8]| unwritten.contains_key(key));
+        blocking_in_place(|| checks::has_other_key(view.as_ref(), range, named, &replaced))
     }
 }
 

@@ -7,6 +7,7 @@ use crate::partition::apply::parse_stored;
 use crate::partition::entry::Entry;
 use crate::raft::{Apply, Reply};
 use crate::types::level::TRANSACTIONS;
+use crate::types::transaction::Check;
 use crate::types::{Command, Mutation, SessionId};
 use crate::wal::Position;
 

@@ -1,15 +1,21 @@
 //! A partition's share of transactions.
 //!
 //! - `apply` checks, stages and commits, deterministically.
+//! - `validate` checks a read-only transaction without the log, with the help of recent `deletions`.
+//! - `checks` evaluates checks for both.
 //! - `locks` is the replicated lock table, which apply changes and readers consult.
 //! - `reservations` orders contending operations at the leader. It is advisory and not replicated.
 //! - `footprint` is the set of keys and ranges that a lock or a reservation covers.
 
 pub(super) mod apply;
+mod checks;
+mod deletions;
 mod footprint;
 mod locks;
 mod reservations;
+mod validate;
 
+pub(super) use deletions::Deletions;
 pub use footprint::Footprint;
 pub(super) use locks::Locks;
 pub use locks::{Coordinating, Overdue};

@@ -84,6 +84,7 @@ impl TryFrom<message::Execute> for Command {
                 priority: commit.priority.map(Into::into),
             },
             execute::Operation::Reserve(_)
+            | execute::Operation::Validate(_)
             | execute::Operation::Participate(_)
             | execute::Operation::Restore(_)
             | execute::Operation::Get(_)
@@ -148,6 +149,12 @@ pub fn checks(checks: &[message::CommitCheck]) -> Result<Vec<Check>> {
         })
     });
     checks.collect()
+}
+
+/// The request that validates a part's checks.
+pub fn validate(partition: PartitionId, part: Part, since: Option<u64>) -> execute::Operation {
+    let commit = Some(commit(part, None));
+    execute::Operation::Validate(message::Validate { partition: partition.0.into(), commit, since })
 }
 
 /// The request that reserves what a part reads and writes.

@@ -10,7 +10,7 @@ mod coordination;
 mod pages;
 
 use bytes::Bytes;
-pub use commands::{checks, executed, part_of, reserve};
+pub use commands::{checks, executed, part_of, reserve, validate};
 pub use coordination::{coordinate, expiries, expiries_to_wire, lease_call, millis};
 pub use pages::{detach, pack, unpack};
 

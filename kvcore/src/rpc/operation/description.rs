@@ -56,8 +56,8 @@ pub(crate) enum Needs<'a> {
     WriteAll(&'a [message::Change]),
     /// Read permission on what is checked, and write permission on what is written.
     Commit(&'a message::Commit),
-    /// What the commit would need.
-    Reserve(&'a message::Reserve),
+    /// What committing this part of a transaction would need.
+    AsCommit(Option<&'a message::Commit>),
     /// An operation of a newer version, which no user may run.
     Unknown,
 }
@@ -77,7 +77,7 @@ impl Needs<'_> {
             | Self::AdminAudited(_)
             | Self::User
             | Self::Watch(_)
-            | Self::Reserve(_)
+            | Self::AsCommit(_)
             | Self::Unknown => 0,
         }
     }
@@ -109,7 +109,7 @@ pub(crate) enum Route<'a> {
     /// The partition that the request names, which must hold all of its keys.
     Keys(&'a message::GetMany),
     Changes(&'a message::Batch),
-    Reserved(&'a message::Reserve),
+    Part(u32, Option<&'a message::Commit>),
     /// The transaction's home partition.
     Home(&'a message::Commit),
     /// The partition of a TTL, lease, lock or watch.
@@ -129,7 +129,7 @@ impl Route<'_> {
             | Self::Key(_)
             | Self::KeyValue(..)
             | Self::Partition(_)
-            | Self::Reserved(_)
+            | Self::Part(..)
             | Self::Home(_)
             | Self::Coordination(_)
             | Self::Unknown => 1,

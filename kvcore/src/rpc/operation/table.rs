@@ -37,7 +37,7 @@ macro_rules! labels {
 labels! {
     Get = "get", Put = "put", Batch = "batch", Delete = "delete", GetMany = "get_many",
     Scan = "scan", Commit = "commit", Increment = "increment", Count = "count", Reserve = "reserve",
-    Watch = "watch", Ttl = "ttl", SetTtl = "set_ttl", Lease = "lease", Lock = "lock",
+    Validate = "validate", Watch = "watch", Ttl = "ttl", SetTtl = "set_ttl", Lease = "lease", Lock = "lock",
     Routes = "routes", Status = "status", Admin = "admin",
 }
 
@@ -128,8 +128,8 @@ pub(crate) fn describe_execute(execute: &Execute) -> Description<'_> {
 #[inline(always)]
 #[rustfmt::skip]
 fn describe_operation(operation: &Operation) -> Description<'_> {
-    use Needs::{Admin, AdminAudited, Commit, Node, Read, ReadWrite, Reserve, Write, WriteAll};
-    use Route::{Changes, Here, Home, Key, KeyValue, Keys, Partition, Reserved};
+    use Needs::{Admin, AdminAudited, AsCommit, Commit, Node, Read, ReadWrite, Write, WriteAll};
+    use Route::{Changes, Here, Home, Key, KeyValue, Keys, Part, Partition};
     let (name, permission, level, route, retry) = match operation {
         Operation::Coordinate(message::Coordinate { step: Some(step) }) => return describe_step(step),
         Operation::Coordinate(message::Coordinate { step: None }) => return unknown(),
@@ -167,7 +167,13 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
             };
             (counted(Label::Commit), Commit(it), Some(level), Home(it), Ambiguous)
         }
-        Operation::Reserve(it) => (counted(Label::Reserve), Reserve(it), None, Reserved(it), Ambiguous),
+        Operation::Reserve(it) => {
+            (counted(Label::Reserve), AsCommit(it.commit.as_ref()), None, Part(it.partition, it.commit.as_ref()), Ambiguous)
+        }
+        Operation::Validate(it) => {
+            let (checks, retry) = (it.commit.as_ref(), Reread(Consistency::Linearizable.number(), false));
+            (counted(Label::Validate), AsCommit(checks), None, Part(it.partition, checks), retry)
+        }
         // The coordinator has checked the level.
         Operation::Participate(it) => (uncounted("transaction"), Node, None, Partition(it.partition), Ambiguous),
 
@@ -258,6 +264,7 @@ pub(crate) fn weight(execute: &Execute) -> usize {
             | Operation::CommitKeeping(commit),
         ) => of_commit(commit),
         Some(Operation::Reserve(reserve)) => reserve.commit.as_ref().map_or(0, of_commit),
+        Some(Operation::Validate(validate)) => validate.commit.as_ref().map_or(0, of_commit),
         Some(Operation::Participate(step)) => step.mutation.len(),
         Some(Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),
         Some(Operation::Restore(restore)) => convert::sent_bytes(restore),

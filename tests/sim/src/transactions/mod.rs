@@ -15,6 +15,7 @@ mod history;
 mod lists;
 mod locks;
 mod phantoms;
+mod renames;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +102,8 @@ pub struct Transactions {
     endpoints: Vec<String>,
     random: SmallRng,
     stopped: Arc<AtomicBool>,
+    /// Whether the rename workload has found an anomaly.
+    torn_read: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -117,6 +120,7 @@ impl Transactions {
             endpoints: endpoints.to_vec(),
             random: SmallRng::seed_from_u64(seed.rotate_left(32)),
             stopped: Arc::default(),
+            torn_read: Arc::default(),
             threads: Vec::new(),
         }
     }
@@ -143,6 +147,18 @@ impl Transactions {
                 }
             }));
         }
+        let (endpoints, mut random) =
+            (self.endpoints.join(","), SmallRng::from_rng(&mut self.random));
+        let (stopped, torn_read) = (self.stopped.clone(), self.torn_read.clone());
+        self.threads.push(thread::spawn(move || {
+            let client = connect(&endpoints);
+            while !stopped.load(Ordering::Relaxed) {
+                torn_read
+                    .fetch_or(renames::commits_torn_read(&client, &mut random), Ordering::Relaxed);
+                thread::sleep(until_burst() + 4 * PERIOD);
+                rest();
+            }
+        }));
     }
 
     pub fn bank(&self) -> Bank {
@@ -185,6 +201,9 @@ impl Transactions {
 
     /// Reads the final values and checks all histories.
     pub fn check(&self, client: &Client) -> Result<(), String> {
+        if self.torn_read.load(Ordering::Relaxed) {
+            return Err("rename: a transaction found the value under neither key".into());
+        }
         for run in self.runs.iter() {
             let failed = |why| format!("{}: {why}", run.workload.name());
             let last = run.read_all(client).map_err(failed)?;

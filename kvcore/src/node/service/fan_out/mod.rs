@@ -97,6 +97,8 @@ impl<'a> Named<'a> {
             Operation::Restore(step) => executed::Result::Found(self.restore(step).await?),
             // Reservations only affect fairness, and the caller's next one names the leaves.
             Operation::Reserve(_) => executed::Result::Granted(true),
+            // A deletion count is of one leaf.
+            Operation::Validate(_) => executed::Result::Validated(false),
             Operation::Coordinate(message::Coordinate { step: Some(step) }) => match step {
                 Step::ReadTtls(read) => executed::Result::Ttls(self.ttls(read).await?),
                 Step::Lease(message::LeaseCall { lease, action: Some(Action::Release(_)) }) => {
