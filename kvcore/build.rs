@@ -7,11 +7,12 @@ use std::path::Path;
 use prost::Message;
 use protox::prost_reflect::{DescriptorPool, Kind};
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "distkv/v1/backup.proto",
     "distkv/v1/kv.proto",
     "distkv/v1/coordination.proto",
     "distkv/v1/cluster.proto",
+    "distkv/v1/key_groups.proto",
     "distkv/v1/execute.proto",
     "distkv/v1/peer.proto",
 ];

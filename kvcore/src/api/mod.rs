@@ -73,6 +73,7 @@ pub use crate::types::config::{
     StorageConfig, Timers, TlsConfig, Tuning,
 };
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
+pub use crate::types::key_groups::Colocation;
 pub use crate::types::limits;
 pub use crate::types::transaction::Check;
 pub use crate::types::{

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::VERSION;
 use crate::types::access::AccessChange;
 use crate::types::config::ClusterConfig;
+use crate::types::key_groups::Rules;
 use crate::types::{ClusterId, Error, Kind, Result, Revision};
 
 /// How far a restore raises the revision counters if the wall clock cannot be used.
@@ -37,12 +38,25 @@ pub struct Header {
     pub auto_split: bool,
     /// The changes that create the users, roles and tokens.
     pub access: Vec<AccessChange>,
+    /// The rules for key groups.
+    #[serde(default, skip_serializing_if = "Rules::is_empty")]
+    pub rules: Rules,
 }
 
 impl Header {
+    /// The version of the file. Readers of version 1 would ignore the rules.
+    pub(super) fn format(&self) -> u16 {
+        if self.rules.is_empty() { 1 } else { VERSION }
+    }
+
     pub(super) fn validate(&self) -> Result<()> {
         self.cluster.parse::<ClusterId>()?;
         self.settings.validate()?;
+        let mut earlier = Rules::default();
+        for rule in self.rules.all() {
+            earlier.check_new(rule)?;
+            earlier.push(rule.clone());
+        }
         match self.revision <= LARGEST_REVISION {
             true => Ok(()),
             false => Err(Error::new(Kind::Corruption, "the revision is out of range")),
@@ -127,7 +141,7 @@ impl BackupInfo {
     pub(super) fn new(header: &Header, totals: Totals, file_bytes: u64) -> BackupInfo {
         let users = header.access.iter().filter(|it| matches!(it, AccessChange::AddUser { .. }));
         BackupInfo {
-            format: VERSION,
+            format: header.format(),
             cluster: header.cluster.clone(),
             created_ms: header.created_ms,
             partitions: header.settings.partitions,

@@ -22,7 +22,8 @@ pub use writer::Writer;
 
 /// The start of every backup. Its version follows, as two little-endian bytes.
 const MAGIC: &[u8; 14] = b"distkv-backup\n";
-const VERSION: u16 = 1;
+/// The highest version. Only a backup with key groups has version 2.
+const VERSION: u16 = 2;
 
 /// The kinds of frames.
 const HEADER: u8 = 1;

@@ -8,6 +8,7 @@ use crate::types::{Kind, Result};
 
 fn header() -> Header {
     Header {
+        rules: Default::default(),
         cluster: format!("{:032x}", 7),
         created_ms: 1_700_000_000_000,
         settings: ClusterConfig::default(),

@@ -78,7 +78,7 @@ impl Reader {
             return Err(Error::new(Kind::InvalidArgument, message));
         }
         let version = frames.array()?;
-        if u16::from_le_bytes(version) != VERSION {
+        if !(1..=VERSION).contains(&u16::from_le_bytes(version)) {
             let message = "the backup has an unknown format version; use the version of distkv that wrote it, or a newer one";
             return Err(Error::new(Kind::Unsupported, message)
                 .with("format", u16::from_le_bytes(version))

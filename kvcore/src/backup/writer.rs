@@ -9,7 +9,7 @@ use super::destination::{Destination, Output};
 use super::header::{BackupInfo, Header, Totals};
 use super::options::Progress;
 use super::reader::{Reader, Source};
-use super::{BLOCK, FRAME_BYTES, HEADER, MAGIC, TRAILER, VERSION};
+use super::{BLOCK, FRAME_BYTES, HEADER, MAGIC, TRAILER};
 use crate::types::{Error, Kind, Result};
 
 /// Writes a header, blocks and the trailer. A backup without its trailer does not verify.
@@ -44,7 +44,7 @@ impl Writer {
             (self.totals, self.written, self.checksum) = (Totals::default(), 0, 0);
         }
         self.write(MAGIC)?;
-        self.write(&VERSION.to_le_bytes())?;
+        self.write(&header.format().to_le_bytes())?;
         self.frame(HEADER, &json(&header)?)?;
         self.header = Some(header);
         Ok(())

@@ -4,7 +4,7 @@
 //! - `session` numbers writes so that retries are deduplicated.
 //! - `retry` retries until a response or the deadline.
 //! - `routing` finds the node for a request, and `batching` combines concurrent requests.
-//! - `kv` has gets, scans and operations on many keys.
+//! - `kv` has gets, scans and operations on many keys, and `key_groups` declares rules.
 //! - `transaction` collects reads and writes for one commit.
 //! - `coordination` has TTLs, leases and locks, and `recovery` backup and restore.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
@@ -16,6 +16,7 @@
 mod background;
 mod batching;
 mod coordination;
+mod key_groups;
 mod kv;
 mod misuse;
 mod operations;

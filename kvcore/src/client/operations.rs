@@ -214,8 +214,7 @@ impl Client {
         if self.layout.get().is_none() {
             let asked = self.ask(message::Route {}.into(), timeout);
             let routes: message::Routes = Box::pin(asked).await?.try_into()?;
-            self.layout.set_roots(routes.partitions.try_into().unwrap_or(0));
-            self.layout.learn(routes.leaves.iter().map(|leaf| leaf.partition));
+            self.layout.learn_routes(&routes);
         }
         let unknown = || Error::new(Kind::Unavailable, "the node has not joined a cluster yet");
         self.layout.get().ok_or_else(unknown)
@@ -372,7 +371,8 @@ impl Client {
             (Way::Routed(router), Some(partition)) => router.leader(partition),
             (Way::Routed(router), None) => router.anybody(),
         };
-        let execute = message::Execute { report_expiry: self.report_expiry, ..execute };
+        let rules = Some(self.layout.rules_version());
+        let execute = message::Execute { report_expiry: self.report_expiry, rules, ..execute };
         // Mapped, because an async block would hold the call twice.
         peer.call(request::Body::Execute(execute), timeout).map(move |answer| match answer {
             Ok(reply::Body::Executed(executed)) => {
@@ -384,6 +384,7 @@ impl Client {
                 }
                 self.background.deletion_counts.learn(&executed.deletion_counts);
                 self.layout.learn(executed.leaves.iter().copied());
+                self.layout.learn_rules(&executed.rules);
                 Ok(executed)
             }
             Ok(_) => Err(unexpected()),

@@ -23,6 +23,7 @@
 //!                                          2 | position u64: the chunk of the journal that ends there
 //!                           10 restore     the backup that was or is being restored into the running cluster
 //!                           11 split       the revision step, and whether the partition is sealed
+//!                           12 key groups  the rules, and the fence of a declaration
 //! ```
 //!
 //! An attempt is home u16 | index u64 | nonce u64.
@@ -55,6 +56,7 @@ const LEASE: u8 = 8;
 const WATCH: u8 = 9;
 const RESTORE: u8 = 10;
 const SPLIT: u8 = 11;
+const KEY_GROUPS: u8 = 12;
 
 /// What stands before each user's key of a group in [`Family::Data`].
 pub fn data_prefix(group: GroupId) -> [u8; GROUP_BYTES] {
@@ -241,11 +243,18 @@ pub fn split(group: GroupId) -> Vec<u8> {
     meta(group, SPLIT)
 }
 
+/// The key of a partition's rules for key groups.
+pub fn key_groups(group: GroupId) -> Vec<u8> {
+    meta(group, KEY_GROUPS)
+}
+
 /// What a stored key of a partition belongs to, which decides where it goes in a split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject<'a> {
-    /// The user's key or lease id with these bytes.
+    /// The user's key with these bytes.
     Key(&'a [u8]),
+    /// The lease with this id.
+    Lease(&'a [u8]),
     /// The user's key that is the record's value.
     KeyInValue,
     /// The keys in a chunk of the journal.
@@ -263,14 +272,13 @@ pub enum Subject<'a> {
 /// The subject of a key of a partition; `None` for bytes that this layout does not write.
 pub fn subject(family: Family, stored: &[u8]) -> Option<Subject<'_>> {
     Some(match (family, stored.get(GROUP_BYTES..)?) {
-        (Family::Data, key) | (Family::Meta, [EXPIRY, 0, key @ ..] | [LEASE, key @ ..]) => {
-            Subject::Key(key)
-        }
+        (Family::Data, key) | (Family::Meta, [EXPIRY, 0, key @ ..]) => Subject::Key(key),
+        (_, [LEASE, id @ ..]) => Subject::Lease(id),
         (_, [EXPIRY, 1 | 2, ..]) => Subject::KeyInValue,
         (_, [WATCH, 2, ..]) => Subject::Journal,
         (_, [SESSION, ..]) => Subject::Session,
         (_, [TRANSACTION, 2, ..]) => Subject::Decision,
-        (_, [ELAPSED | RESTORE] | [WATCH, 0 | 1, ..]) => Subject::Partition,
+        (_, [ELAPSED | RESTORE | KEY_GROUPS] | [WATCH, 0 | 1, ..]) => Subject::Partition,
         (_, [REPLICA | APPLIED | STATE | SPLIT] | [TRANSACTION, 0 | 1, ..]) => Subject::Group,
         _ => return None,
     })

@@ -13,6 +13,7 @@ use super::state::{Member, Move, State};
 use crate::placement::Replica;
 use crate::types::access::AccessChange;
 use crate::types::config::{ClusterConfig, Retune};
+use crate::types::key_groups::{Colocation, Stage};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Epoch, Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
@@ -221,6 +222,18 @@ pub enum Change {
         /// What has happened.
         step: SplitStep,
     },
+    /// Starts to declare a rule for key groups. This and the next variant need level 9.
+    BeginDeclaration {
+        /// The rule.
+        rule: Colocation,
+    },
+    /// Records that all partitions have logged a declaration's stage, or that it is cancelled.
+    AdvanceDeclaration {
+        /// Its id.
+        id: u64,
+        /// Its next stage; `None` ends it.
+        next: Option<Stage>,
+    },
 }
 
 /// What a change came to.
@@ -293,6 +306,10 @@ impl State {
     /// # Errors
     /// `Internal` if it cannot be encoded.
     pub fn encode(&self) -> Result<Bytes> {
+        if self.level >= level::KEY_GROUPS {
+            let all = (self, &*self.policy, &self.scale, &self.key_groups);
+            return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
+        }
         if self.level >= level::SCALING {
             let all = (self, &*self.policy, &self.scale);
             return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
@@ -317,6 +334,10 @@ impl State {
         };
         // The oldest format has no bound moves: an empty map at the end.
         let (mut state, policy, scale): (State, Policy, Scale) = match level {
+            level::KEY_GROUPS.. => {
+                let (state, policy, scale, key_groups) = parse(bytes, &[])?;
+                (State { key_groups, ..state }, policy, scale)
+            }
             level::SCALING.. => parse(bytes, &[])?,
             level::ACCESS_CONTROL.. => {
                 parse(bytes, &[]).map(|(state, policy)| (state, policy, Scale::default()))?

@@ -5,6 +5,7 @@
 //!
 //! - `state`, `members`, `moves`, `scaling`: the [`State`] (members, the placement table and its epoch, moves
 //!   and splits in progress) and its transitions.
+//! - `key_groups`: the rules that place related keys together.
 //! - `change`: a [`Change`] is the only way to alter the state, and results in a [`Decision`].
 //! - `apply`: applies committed changes, which `store` writes to the engine.
 //! - `replica`: this node's replica of the group.
@@ -15,6 +16,7 @@
 
 mod apply;
 mod change;
+mod key_groups;
 mod members;
 mod moves;
 mod policy;
@@ -27,6 +29,7 @@ mod watch;
 #[cfg(feature = "rocksdb")]
 pub(crate) use apply::state_machine;
 pub use change::{Change, Decision, NewMember};
+pub use key_groups::KeyGroups;
 pub use policy::{Policy, Rights};
 pub use replica::{Metadata, MetadataOptions};
 pub use scaling::{Scale, Split, SplitStep};

@@ -101,6 +101,7 @@ impl State {
                 layout.add(id);
             }
         }
+        layout.rules = self.key_groups.rules.clone();
         self.table.layout = layout;
     }
 
@@ -140,6 +141,7 @@ impl State {
         if let Some(parent) = self.table.layout.parent(partition) {
             self.finish_split(parent);
         }
+        self.key_groups.declaration = None;
         self.begin_split(partition);
         self.finish_split(partition);
     }
@@ -188,6 +190,9 @@ impl State {
         }
         if self.moves.contains_key(&partition) || self.is_splitting(partition) {
             return refused(Kind::Unavailable, "the partition is moving or splitting; retry later");
+        }
+        if self.key_groups.declaration.is_some() {
+            return refused(Kind::Unavailable, "a key group is being declared; retry later");
         }
         let parent = self.table.assignment(partition).cloned().unwrap_or_default();
         let id = self.issue();

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::change::{Change, Decision, NewMember};
+use super::key_groups::KeyGroups;
 use super::policy::Policy;
 use super::replica::Metadata;
 use super::scaling::Scale;
 use crate::placement::{Assignment, Replica, Table, Weighted};
 use crate::types::config::{ClusterConfig, Rescale, Retune, Tuning};
+use crate::types::key_groups::Rules;
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Epoch, Error, Kind, Layout, NodeId, PartitionId, ReplicaId, Result};
 
@@ -90,6 +92,9 @@ pub struct State {
     /// The replication factor and the splits. Stored after the policy, from level 6 on.
     #[serde(skip)]
     pub scale: Scale,
+    /// The rules for key groups. Stored last, from level 9 on.
+    #[serde(skip)]
+    pub key_groups: KeyGroups,
 }
 
 impl State {
@@ -184,11 +189,12 @@ impl State {
         replica.0 < self.next_replica && self.hosted(partition, node) != Some(replica)
     }
 
-    /// The metadata of a cluster that is yet to be founded, and will keep this policy and setting.
-    pub(crate) fn unfounded(policy: Policy, auto_split: bool) -> State {
+    /// The metadata of a cluster that is yet to be founded, and will keep this policy, setting and rules.
+    pub(crate) fn unfounded(policy: Policy, auto_split: bool, rules: Rules) -> State {
         let mut state =
             State { level: level::SUPPORTED, policy: Arc::new(policy), ..State::default() };
         state.scale.auto_split = Some(auto_split);
+        state.key_groups = KeyGroups::restored(rules);
         state
     }
 
@@ -218,6 +224,8 @@ impl State {
             Change::AdvanceSplit { partition, split, step } => {
                 self.advance_split(partition, split, step)
             }
+            Change::BeginDeclaration { rule } => self.begin_declaration(rule),
+            Change::AdvanceDeclaration { id, next } => self.advance_declaration(id, next),
             Change::Join { member, replaces } => self.join(member, replaces, 0),
             Change::JoinAt { member, replaces, level } => self.join(member, replaces, level),
             Change::Raise { level, members } => self.raise(level, &members),
@@ -272,6 +280,7 @@ impl State {
         self.cluster = cluster;
         self.level = level;
         self.table = Table::empty(config.partitions);
+        self.table.layout.rules = self.key_groups.rules.clone();
         self.config = config;
         // The founder's metadata replica is the first of all: it exists before there is anybody who
         // could issue its id.

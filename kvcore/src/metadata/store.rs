@@ -94,6 +94,7 @@ pub fn write(state: &State, before: Option<&State>, batch: &mut Batch) -> Result
         removed: state.removed.clone(),
         bound: state.bound.clone(),
         level: state.level,
+        key_groups: state.key_groups.clone(),
         scale: state.scale.clone(),
         members: Default::default(),
         policy: Default::default(),

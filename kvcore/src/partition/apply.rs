@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::Restore;
 use super::entry::Entry;
-use super::expiry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
 use super::readers::{ReadPools, Readers};
@@ -18,6 +17,7 @@ use super::sessions::{Sessions, Verdict, untimely};
 use super::split::{self, Tracker};
 use super::transactions::{self, Deletions, Locks};
 use super::watch::{Feed, Journal};
+use super::{expiry, key_groups};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
 use crate::types::{
@@ -30,7 +30,7 @@ use crate::wal::Position;
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) revision: Revision,
-    time_ms: u64,
+    pub(super) time_ms: u64,
 }
 
 impl Header {
@@ -60,7 +60,9 @@ pub(super) struct Partition {
     pub(super) tracker: Tracker,
     /// That of the header, for who proposes.
     log_time: LogTime,
-    sessions: Sessions,
+    pub(super) sessions: Sessions,
+    pub(super) key_groups: key_groups::apply::Record,
+    pub(super) shared_key_groups: key_groups::Shared,
     pub(super) unwritten: Unwritten,
     readers: Readers,
     /// Stored revisions of the keys that the batch under construction depends on.
@@ -115,6 +117,8 @@ impl Partition {
             tracker: Tracker::default(),
             log_time: LogTime::default(),
             sessions: Sessions::new(group, session_limit),
+            key_groups: Default::default(),
+            shared_key_groups: Default::default(),
             unwritten: Unwritten::default(),
             readers,
             prefetched: HashMap::new(),
@@ -134,6 +138,21 @@ impl Partition {
     /// How far log time has come, from now on.
     pub(super) fn log_time(&self) -> LogTime {
         self.log_time.clone()
+    }
+
+    pub(super) fn advance_time(&mut self, time_ms: u64) {
+        self.header.time_ms = self.header.time_ms.max(time_ms);
+        self.log_time.reached(self.header.time_ms);
+    }
+
+    pub(super) fn was_written(&self) -> bool {
+        self.header.revision >= self.split.step()
+    }
+
+    /// Raises the revision counter to at least this, and keeps its remainder.
+    pub(super) fn raise_revision(&mut self, revision: Revision) {
+        let missing = revision.saturating_sub(self.header.revision);
+        self.header.revision += missing.next_multiple_of(self.split.step());
     }
 
     pub(super) fn store_header(&self, batch: &mut Batch) -> Result<()> {
@@ -169,7 +188,9 @@ impl Partition {
     fn change(&mut self, command: &Command<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
         let Command { mutation, owner, .. } = command;
         let closed = self.restore.in_progress() && mutation.accesses().next().is_some();
-        if closed || self.locks.blocks(mutation.accesses()) {
+        let misplaced = !self.key_groups.is_unused()
+            && !mutation.keys().all(|key| self.key_groups.accepts(key));
+        if closed || misplaced || self.locks.blocks(mutation.accesses()) {
             return Ok(Outcome::Contended);
         }
         if let Some(refused) = self.conflict(mutation, batch)? {
@@ -289,6 +310,7 @@ impl Apply for Partition {
         self.journal.load(view.as_ref())?;
         self.restore.load(view.as_ref(), self.group)?;
         self.split = split::apply::Record::read(view.as_ref(), self.group)?;
+        self.set_key_groups(key_groups::apply::Record::read(view.as_ref(), self.group)?);
         self.tracker.loaded(self.split.sealed);
         self.sessions.load(view.as_ref())
     }
@@ -313,8 +335,7 @@ impl Apply for Partition {
         }
         (self.sessions.level, self.journal.level) = (entry.level, entry.level);
         transactions::apply::begin_entry(&self.locks, at.index);
-        self.header.time_ms = self.header.time_ms.max(entry.time_ms);
-        self.log_time.reached(self.header.time_ms);
+        self.advance_time(entry.time_ms);
         self.sessions.expire(self.header.time_ms, batch);
         self.expiry.begin_entry(self.group, at.term, entry.stamp, batch)?;
         let outcomes = entry.commands.iter().map(|command| {

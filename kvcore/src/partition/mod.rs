@@ -12,6 +12,7 @@
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
 //! - `backup` exports a pinned view, and restores keys. `split` seals the partition and builds its children.
+//! - `key_groups` holds the rules that place related keys together.
 //! - `entry` and `records` encode log entries and stored records.
 //! - `verify` checks the data of a stopped node, and `fuzzing` exposes the decoders.
 //!
@@ -25,6 +26,7 @@ mod entry;
 mod expiry;
 #[doc(hidden)]
 pub mod fuzzing;
+mod key_groups;
 mod lease;
 mod log_time;
 mod prefetch;

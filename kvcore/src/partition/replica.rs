@@ -82,6 +82,7 @@ pub struct Replica {
     pub(super) sweeper: Sweeper,
     pub(super) waiters: Waiters,
     pub(super) feed: Feed,
+    pub(super) key_groups: super::key_groups::Shared,
     /// Whether a restore is in progress.
     pub(super) restoring: Arc<AtomicBool>,
     pub(super) tracker: Tracker,
@@ -108,6 +109,7 @@ impl Replica {
         let deletions = apply.deletions.clone();
         deletions.skip(options.seam.entropy.next_u64());
         let (restoring, tracker) = (apply.restore.flag(), apply.tracker.clone());
+        let key_groups = apply.shared_key_groups.clone();
         let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone(), options.expiry);
         let group = Group::start(GroupOptions {
@@ -141,6 +143,7 @@ impl Replica {
             sweeper,
             waiters: Waiters::default(),
             feed,
+            key_groups,
             restoring,
             tracker,
             requests: AtomicU64::default(),

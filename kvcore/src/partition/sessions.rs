@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::records::{decode_owned, encode_owned};
-use crate::engine::{Batch, Family, View, keys};
+use super::records::{decode_or_default, decode_owned, encode_owned};
+use crate::engine::{Batch, Engine, Family, View, keys};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::share::is_within_share;
 use crate::types::transaction::Votes;
@@ -164,6 +164,11 @@ impl Sessions {
         self.known.len()
     }
 
+    /// The last deadline of any remembered command; 0 if there is none.
+    pub(super) fn last_deadline(&self) -> u64 {
+        self.deadlines.last().map_or(0, |(not_after_ms, ..)| *not_after_ms)
+    }
+
     /// What to do with a command, at that log time.
     pub(super) fn judge<B>(&self, command: &Command<B>, now_ms: u64) -> Verdict {
         if command.sequence == HEADER {
@@ -267,6 +272,28 @@ impl Sessions {
             }
         }
     }
+}
+
+/// The stored answer to a command, or the refusal if that may have been forgotten. `None` if it was not applied. Blocks.
+pub(super) fn stored_answer(
+    engine: &dyn Engine,
+    group: GroupId,
+    (id, sequence): (SessionId, u64),
+    not_after_ms: u64,
+) -> Result<Option<Outcome>> {
+    // In this order, because the later records explain why an earlier one is gone.
+    let get = |key: Vec<u8>| engine.get(Family::Meta, &key);
+    if sequence != HEADER
+        && let Some(stored) = get(keys::session(group, id, sequence))?
+    {
+        return Ok(Some(decode_owned::<Record>(&stored)?.0.outcome));
+    }
+    let session: Header = decode_or_default(get(keys::session(group, id, HEADER))?)?;
+    let now_ms = decode_or_default::<super::apply::Header>(get(keys::state(group))?)?.time_ms;
+    let late = not_after_ms < now_ms;
+    let refused =
+        Outcome::Refused { code: Kind::SessionExpired.code(), revision: late.then_some(now_ms) };
+    Ok((late || sequence < session.lowest).then_some(refused))
 }
 
 /// What a command is refused with if its deadline does not fit that log time.

@@ -8,7 +8,7 @@ use super::entry::Entry;
 use super::sessions::Sessions;
 use super::transactions::{self, Locks};
 use super::watch::{self, Feed, Journal};
-use super::{expiry, records, split};
+use super::{expiry, key_groups, records, split};
 
 /// How many pairs are read at once.
 const PAGE: usize = 1024;
@@ -37,6 +37,7 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
     let mut sessions = Sessions::new(group, usize::MAX);
     sessions.load(view)?;
     split::apply::Record::read(view, group)?;
+    key_groups::apply::Record::read(view, group)?;
     transactions::apply::load(&Locks::default(), view, group)?;
     expiry::apply::State::default().load(view, group)?;
     records::each(view, keys::expiry_range(group), usize::MAX, &mut |item| {

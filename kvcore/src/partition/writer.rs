@@ -8,10 +8,11 @@ use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
 use super::replica::Replica;
+use super::sessions::stored_answer;
 use super::transactions::{Coordinating, Footprint, Overdue, TURN_WAIT};
 use crate::types::coordination::Coordination;
 use crate::types::transaction::{AttemptId, Priority};
-use crate::types::{Command, Mutation, Outcome, Owner, Result};
+use crate::types::{Command, Consistency, Mutation, Outcome, Owner, Result, SessionId};
 
 /// The longest that a plain write waits for locks before its client is told to retry.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
@@ -23,6 +24,7 @@ impl Replica {
     /// # Errors
     /// `Unavailable` if it does not lead or a key is locked, `Overloaded`, `SessionExpired`, `Timeout`, `Internal`.
     pub async fn write(&self, command: Command, held: Box<dyn Send>) -> Result<Outcome> {
+        self.check_placed(command.mutation.keys())?;
         self.expire_accessed(command.mutation.observed()).await?;
         let write = trace_span!(target: "stages", "write");
         self.proposer.propose(command, held).instrument(write).await
@@ -82,6 +84,7 @@ impl Replica {
         if self.must_wait(&command.mutation, priority) {
             return Ok(Outcome::Contended);
         }
+        self.check_placed(command.mutation.keys())?;
         self.expire_accessed(command.mutation.observed()).await?;
         let outcome = self
             .proposer
@@ -102,6 +105,23 @@ impl Replica {
         self.proposer
             .submit(Command::without_session(Mutation::Coordinate(command)), Box::new(()))
             .await
+    }
+
+    /// What a retry of a session's command would be answered with here, unless it would be applied.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn earlier_answer(
+        &self,
+        command: (SessionId, u64),
+        not_after_ms: u64,
+    ) -> Result<Option<Outcome>> {
+        self.prove(Consistency::Linearizable).await?;
+        let (group, engine) = (self.group().clone(), self.engine.clone());
+        let read = move || {
+            group.look(|| stored_answer(engine.as_ref(), group.tag().group, command, not_after_ms))
+        };
+        self.sound(self.readers.read(read).await)
     }
 
     /// Whether a mutation conflicts with a lock or an older reservation, or may take no locks now.

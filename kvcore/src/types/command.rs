@@ -1,16 +1,14 @@
-//! The write commands that a partition applies, and their outcomes.
-
-use std::time::Duration;
+//! The write commands that a partition applies.
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::coordination::Coordination;
-use super::error::{Error, Kind};
-use super::expiry::{Expiries, lease_ended};
-use super::ids::{PartitionId, Revision, SessionId};
+use super::expiry::Expiries;
+use super::ids::{Revision, SessionId};
+pub use super::outcome::{Outcome, Written};
 use super::share::Owner;
-use super::transaction::{Access, AttemptId, Check, LEASE_CHECK, Part, Priority, Step, Votes};
+use super::transaction::{Access, AttemptId, Check, Part, Priority, Step, Votes};
 
 /// Bytes that have most of a message for themselves.
 const LARGE: usize = 128 * 1024;
@@ -171,6 +169,11 @@ impl<B: AsRef<[u8]>> Mutation<B> {
             .chain(part.into_iter().flat_map(Part::accesses))
     }
 
+    /// The single keys that it reads and writes.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.accesses().filter_map(Access::key)
+    }
+
     /// The accesses whose outcome depends on what is stored: all but plain puts.
     pub fn observed(&self) -> impl Iterator<Item = Access<'_>> {
         let writes = match self {
@@ -288,177 +291,6 @@ impl Command {
             owner: Owner::NONE,
             mutation,
         }
-    }
-}
-
-/// What applying one command came to. Errors are outcomes as well: they are remembered with the
-/// session, so that a retry gets the same answer.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Outcome {
-    /// The key was set, and its value has this revision.
-    Put {
-        /// The revision of the new value.
-        revision: Revision,
-    },
-    /// The key was removed, or was absent.
-    Deleted {
-        /// Whether there was something to remove.
-        existed: bool,
-    },
-    /// Nothing was changed.
-    Refused {
-        /// The error's code, of [`Kind`].
-        code: u32,
-        /// The revision in force, for a conflict; log time in milliseconds, for a deadline that does not fit it.
-        revision: Option<Revision>,
-    },
-    /// All changes of a batch were made: what each came to, `Put` or `Deleted`, in their order.
-    Batch {
-        /// As many as there were changes.
-        #[serde(deserialize_with = "parts")]
-        outcomes: Vec<Outcome>,
-    },
-    /// The key was incremented.
-    Incremented {
-        /// The sum.
-        value: i64,
-        /// The revision of the new value.
-        revision: Revision,
-    },
-    /// The key to increment holds no decimal integer.
-    NotAnInteger,
-    /// The increment would overflow.
-    Overflow,
-    /// The transaction was committed or, at a participant, prepared.
-    Committed {
-        /// That of the attempt; 0 if only one partition was involved.
-        nonce: u64,
-        /// The result of each write, in order.
-        results: Vec<Written>,
-    },
-    /// A check of the transaction failed.
-    CheckFailed {
-        /// Its index.
-        check: u32,
-        /// The key's revision; `None` for a range.
-        revision: Option<Revision>,
-    },
-    /// Other transactions are in the way for now. Nothing was changed, and this is not remembered.
-    Contended,
-    /// The answers to inquiries.
-    Decisions {
-        /// The attempt, the participant that asked, and whether it must apply its writes.
-        decisions: Vec<(AttemptId, PartitionId, bool)>,
-    },
-    /// Whether the key or subscription existed.
-    Found(bool),
-    /// The lease is alive.
-    Leased {
-        /// Its TTL.
-        ttl: Duration,
-    },
-    /// The partition has no room for another lease.
-    TooManyLeases,
-    /// Keys that were due have been deleted.
-    Expired {
-        /// How many.
-        deleted: u32,
-        /// Whether a candidate was locked or not due.
-        skipped: bool,
-    },
-    /// The partition has been sealed for a split. Nothing was changed, and this is not remembered.
-    Sealed,
-}
-
-/// The result of one write of a batch or transaction. Unlike [`Outcome`] it cannot nest, so corrupt bytes cannot
-/// overflow the stack.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Written {
-    /// The key was set.
-    Put {
-        /// The revision of the new value.
-        revision: Revision,
-    },
-    /// The key was removed, or was absent.
-    Deleted {
-        /// Whether it existed.
-        existed: bool,
-    },
-}
-
-impl From<Written> for Outcome {
-    fn from(written: Written) -> Outcome {
-        match written {
-            Written::Put { revision } => Outcome::Put { revision },
-            Written::Deleted { existed } => Outcome::Deleted { existed },
-        }
-    }
-}
-
-fn parts<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Outcome>, D::Error> {
-    Ok(Vec::<Written>::deserialize(from)?.into_iter().map(Outcome::from).collect())
-}
-
-impl Outcome {
-    /// The refusal as an error, anything else unchanged.
-    ///
-    /// # Errors
-    /// The kind that the command was refused with.
-    pub fn into_result(self) -> Result<Outcome, Error> {
-        let invalid = |message| Err(Error::new(Kind::InvalidArgument, message));
-        let (code, revision) = match self {
-            Outcome::Refused { code, .. } if code == Kind::NotFound.code() => {
-                return Err(lease_ended());
-            }
-            Outcome::Refused { code, revision } => (code, revision),
-            Outcome::CheckFailed { check: LEASE_CHECK, .. } => return Err(lease_ended()),
-            Outcome::TooManyLeases => {
-                let message = "the partition has too many leases, in total or of this caller; share a lease among keys, or use TTLs";
-                return Err(Error::new(Kind::TooLarge, message));
-            }
-            Outcome::CheckFailed { check, revision } => {
-                return Err(Error::check_failed(check, revision));
-            }
-            Outcome::Contended => return Err(Error::locked()),
-            Outcome::Sealed => return Err(Error::sealed()),
-            Outcome::NotAnInteger => {
-                return invalid(
-                    "the value is not a decimal integer of 64 bits; put one, or delete the key",
-                );
-            }
-            Outcome::Overflow => {
-                return invalid("the increment would overflow a signed 64-bit integer");
-            }
-            _ => return Ok(self),
-        };
-        let kind = Kind::from_code(code).unwrap_or(Kind::Internal);
-        let error = Error::new(
-            kind,
-            match kind {
-                Kind::Conflict if revision == Some(0) => {
-                    "the condition failed: the key does not exist"
-                }
-                // The revision follows, which explains both `if_absent` and `if_revision`.
-                Kind::Conflict => "the condition failed: the key exists with",
-                Kind::Overloaded => {
-                    "the partition's session table is full, or this caller's share of it; retry later, reuse clients and shorten timeouts"
-                }
-                Kind::InvalidArgument => {
-                    "the command has no sequence number, or its deadline is too far in the future"
-                }
-                Kind::SessionExpired => {
-                    "the retry came too late to be deduplicated; read the key to see whether the write was applied"
-                }
-                _ => "the command was refused",
-            },
-        );
-        Err(match (revision, kind) {
-            (Some(time_ms), Kind::SessionExpired | Kind::InvalidArgument) => {
-                error.at_log_time(time_ms).with("log_time_ms", time_ms)
-            }
-            (Some(revision), _) => error.at_revision(revision).with("revision", revision),
-            (None, _) => error,
-        })
     }
 }
 

@@ -1,5 +1,5 @@
 //! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), restores (level 5),
-//! splits (level 6) and increments that keep an expiry (level 8).
+//! splits (level 6), increments that keep an expiry (level 8), key groups and queues (level 9).
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::expiry::LeaseId;
 use super::ids::{PartitionId, ReplicaId, Revision};
+use super::key_groups::Declaration;
 use super::transaction::{Access, Priority};
 use super::watch::Filter;
 
@@ -68,6 +69,8 @@ pub enum Coordination<B = Bytes> {
         /// The TTL for a key that has no expiry.
         ttl: Option<Duration>,
     },
+    /// A stage in the declaration of a rule for key groups.
+    Declare(Box<Declaration>),
 }
 
 /// A step of a restore. Each can be repeated, and answers whether the partition still takes the backup's keys.
@@ -128,6 +131,7 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             | Coordination::Restore(..)
             | Coordination::Seal(_)
             | Coordination::CancelSplit(_) => 0,
+            Coordination::Declare(declaration) => declaration.rule.prefix.len(),
             Coordination::Expire { keys, .. } => keys.iter().map(bytes).sum(),
             Coordination::Subscribe { filter, .. } => bytes(&filter.key),
             Coordination::Unsubscribe(filters) => filters.iter().map(|it| bytes(&it.key)).sum(),

@@ -9,6 +9,7 @@ use super::error::{Error, Kind, Result};
 use super::ids::{PartitionId, Revision};
 use super::layout::Layout;
 use super::limits::{LEAST_RENEWED_TTL, LONGEST_TTL};
+use super::token::Token;
 
 /// Identifies a lease. Whoever knows it can use, renew and revoke the lease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -17,7 +18,7 @@ pub struct LeaseId(pub u64);
 impl LeaseId {
     /// The partition that stores the lease.
     pub(crate) fn home(self, layout: &Layout) -> PartitionId {
-        layout.leaf_of(&self.0.to_be_bytes())
+        layout.leaf_at(Token::of(&self.0.to_be_bytes()))
     }
 }
 

@@ -49,6 +49,8 @@ pub enum Bug {
     ServingParent,
     /// The children of a split do not inherit their parent's sessions.
     UninheritedSessions,
+    /// A partition still takes writes under a prefix that it has fenced for a key group.
+    SkippedFence,
     /// A node does not notice that its disk has stalled.
     IgnoredStall,
     /// Metadata voters are chosen without regard to zones.

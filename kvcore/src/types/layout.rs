@@ -11,20 +11,24 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::ids::PartitionId;
+use super::key_groups::Rules;
 use super::limits::PARTITION_IDS;
 use super::token::Token;
+use super::watch::Filter;
 
-/// The roots and the partitions that have split. Cheap to clone.
+/// The roots, the partitions that have split, and the rules for key groups. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
     roots: u16,
     split: Arc<BTreeSet<PartitionId>>,
+    /// They give each key its token.
+    pub rules: Rules,
 }
 
 impl Layout {
     /// The layout of a cluster that has had no split. `roots` is a power of two, or 0 while it is unknown.
     pub fn new(roots: u16) -> Layout {
-        Layout { roots, split: Arc::default() }
+        Layout { roots, ..Layout::default() }
     }
 
     /// The number of partitions that the cluster was created with.
@@ -67,7 +71,7 @@ impl Layout {
 
     /// Whether a key belongs to a partition.
     pub fn holds(&self, partition: PartitionId, key: &[u8]) -> bool {
-        self.tokens(partition).contains(&Token::of(key).0)
+        self.tokens(partition).contains(&self.rules.token(key).0)
     }
 
     /// The lower and the upper half of a partition.
@@ -110,15 +114,32 @@ impl Layout {
         }
     }
 
-    /// The root of a key.
+    /// The root of a key without regard to key groups, which never changes.
     pub fn root_of(&self, key: &[u8]) -> PartitionId {
         Token::of(key).partition(self.roots)
     }
 
     /// The leaf of a key.
     pub fn leaf_of(&self, key: &[u8]) -> PartitionId {
-        let token = Token::of(key);
+        self.leaf_at(self.rules.token(key))
+    }
+
+    /// The leaf of a token.
+    pub fn leaf_at(&self, token: Token) -> PartitionId {
         self.descend(token.partition(self.roots), token)
+    }
+
+    /// The leaves that may have keys of a range: one within a key group, and otherwise all.
+    pub fn leaves_for(&self, start: &[u8], end: Option<&[u8]>) -> Vec<PartitionId> {
+        match self.rules.is_one_group(start, end) {
+            true => vec![self.leaf_of(start)],
+            false => self.leaves().collect(),
+        }
+    }
+
+    /// The leaf of a filter whose keys all have one token.
+    pub fn single_leaf(&self, filter: &Filter) -> Option<PartitionId> {
+        (filter.exact || self.rules.is_grouped(&filter.key)).then(|| self.leaf_of(&filter.key))
     }
 
     /// The leaf below a partition that the further bits of a token lead to. After more splits it is one of that leaf's

@@ -31,8 +31,11 @@ pub const OWNERS: FeatureLevel = 7;
 /// Writes can keep a key's expiry, and subscriptions record where their changes are in the journal.
 pub const KEEP_TTL: FeatureLevel = 8;
 
+/// Rules place related keys in one partition, and partitions keep queues.
+pub const KEY_GROUPS: FeatureLevel = 9;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = KEEP_TTL;
+pub const SUPPORTED: FeatureLevel = KEY_GROUPS;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

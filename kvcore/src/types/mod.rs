@@ -1,7 +1,8 @@
 //! Layer 0: the types that all other layers share.
 //!
 //! - [`ids`], [`token`] and [`layout`]: identifiers, the token space and its division into partitions.
-//! - [`command`] and [`consistency`]: writes and read consistency levels.
+//! - [`key_groups`]: rules that give related keys one token.
+//! - [`command`], `outcome` and [`consistency`]: writes and read consistency levels.
 //! - [`transaction`]: checks, and the steps of two-phase commit.
 //! - [`expiry`], [`watch`] and [`coordination`]: TTLs, leases, fences, watch filters, and their commands.
 //! - [`error`]: the error type.
@@ -30,11 +31,13 @@ pub mod error;
 pub mod expiry;
 pub mod ids;
 mod injected_bugs;
+pub mod key_groups;
 pub mod layout;
 pub mod level;
 pub mod limits;
 pub(crate) mod log_limit;
 pub(crate) mod os;
+mod outcome;
 pub(crate) mod rate_limit;
 pub mod share;
 pub mod token;

@@ -89,7 +89,15 @@ pub enum Access<'a> {
     Range(&'a [u8], Option<&'a [u8]>),
 }
 
-impl Access<'_> {
+impl<'a> Access<'a> {
+    /// Its key, unless it is a range.
+    pub(crate) fn key(self) -> Option<&'a [u8]> {
+        match self {
+            Access::Read(key) | Access::Write(key) => Some(key),
+            Access::Range(..) => None,
+        }
+    }
+
     /// Its approximate size in a queue or a log entry, in bytes.
     pub(crate) fn weight(self) -> usize {
         64 + match self {
@@ -124,10 +132,11 @@ impl<B: AsRef<[u8]>> Part<B> {
         checks.chain(self.writes.iter().map(Change::weight)).sum()
     }
 
-    /// The weight of its range checks, which every partition gets.
-    pub fn range_weight(&self) -> usize {
-        let ranges = self.accesses().filter(|access| matches!(access, Access::Range(..)));
-        ranges.map(Access::weight).sum()
+    /// The weight of the copies of its range checks. Every leaf gets those that are not within a key group.
+    pub fn range_weight(&self, layout: &Layout) -> usize {
+        let copied = |access: &Access<'_>| matches!(access, Access::Range(start, end) if !layout.rules.is_one_group(start, *end));
+        self.accesses().filter(copied).map(Access::weight).sum::<usize>()
+            * usize::from(layout.count())
     }
 
     /// The partition that coordinates the transaction: that of the first write, or else of the first check.
@@ -147,7 +156,7 @@ impl Part {
         Part { checks: (0..).zip(checks).collect(), writes, expiries: Expiries::default() }
     }
 
-    /// The part of each partition that is involved. A range involves all of them.
+    /// The part of each partition that is involved.
     pub fn split(&self, layout: &Layout) -> BTreeMap<PartitionId, Part> {
         let mut parts = BTreeMap::<PartitionId, Part>::new();
         for (index, write) in self.writes.iter().enumerate() {
@@ -159,7 +168,9 @@ impl Part {
             let mut add = |leaf| parts.entry(leaf).or_default().checks.push(numbered.clone());
             match &numbered.1 {
                 Check::Revision { key, .. } => add(layout.leaf_of(key)),
-                Check::Range { .. } => layout.leaves().for_each(add),
+                Check::Range { start, end } => {
+                    layout.leaves_for(start, end.as_deref()).into_iter().for_each(add)
+                }
             }
         }
         parts

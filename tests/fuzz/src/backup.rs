@@ -70,6 +70,7 @@ fn written(mut input: Input) -> Vec<u8> {
     let output = Output::default();
     let mut writer = Writer::open(Destination::Stream(Box::new(output.clone()))).unwrap();
     let header = Header {
+        rules: Default::default(),
         cluster: format!("{:032x}", 1),
         created_ms: input.number(),
         settings: ClusterConfig::default(),

@@ -2,10 +2,12 @@
 //!
 //! - `cluster`: status, membership, rebalancing and upgrades.
 //! - `scaling`: splits and the replication factor.
+//! - `key_groups`: rules that keep related keys together.
 //! - `access`: users, roles and tokens.
 //! - `backup`: backup, restore and salvage.
 
 mod access;
 pub(super) mod backup;
 mod cluster;
+mod key_groups;
 mod scaling;

@@ -29,6 +29,7 @@ impl Handler for Node {
             let member =
                 message::Member { node: 1, address: self.address.clone(), ..Default::default() };
             let routes = message::Routes {
+                rules: Default::default(),
                 cluster: convert::cluster_bytes(Some(ClusterId(1))),
                 epoch: 1,
                 partitions: 2,

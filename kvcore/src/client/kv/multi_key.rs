@@ -232,6 +232,8 @@ impl Client {
         for (place, key) in keys.enumerate() {
             let leaf = layout.leaf_of(key);
             let group = match grouping {
+                // It must be the same for every attempt, whatever rules are declared in between.
+                _ if !narrow => layout.root_of(key),
                 Grouping::Root => layout.ancestry(leaf).last().unwrap_or(leaf),
                 Grouping::Leaf => leaf,
             };

@@ -38,8 +38,8 @@ impl Client {
         self.limits.check_prefix(&prefix)?;
         let query =
             &Query { end: behind(&prefix), start: prefix, freshness, timeout, ..Query::default() };
-        stream::iter(Vec::from_iter(self.layout(timeout).await?.leaves().map(|leaf| leaf.0)))
-            .map(|partition| self.count_in(partition, query))
+        stream::iter(self.layout(timeout).await?.leaves_for(&query.start, query.end.as_deref()))
+            .map(|partition| self.count_in(partition.0, query))
             .buffer_unordered(AT_ONCE)
             .try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))
             .await

@@ -179,14 +179,19 @@ impl Scan {
         let asked = Instant::now();
         self.forgotten.clear();
         self.begin().await?;
-        let filled =
-            tokio::time::timeout_at(asked + self.query.timeout.min(LONGEST), self.fill(asked))
-                .await;
-        filled.map_err(|_| {
-            Error::new(Kind::Timeout, "timed out waiting for a page of the scan")
-                .with("timeout_ms", self.query.timeout.as_millis())
-        })??;
-        Ok(self.merge())
+        loop {
+            let filled =
+                tokio::time::timeout_at(asked + self.query.timeout.min(LONGEST), self.fill(asked))
+                    .await;
+            filled.map_err(|_| {
+                Error::new(Kind::Timeout, "timed out waiting for a page of the scan")
+                    .with("timeout_ms", self.query.timeout.as_millis())
+            })??;
+            let pairs = self.merge();
+            if !pairs.is_empty() || self.is_finished() {
+                return Ok(pairs);
+            }
+        }
     }
 
     async fn begin(&mut self) -> Result<()> {
@@ -195,12 +200,13 @@ impl Scan {
         }
         // If one of these splits later, the nodes merge the pages of its leaves.
         let layout = self.client.layout(self.query.timeout).await?;
-        let partitions = layout.count();
+        let leaves = layout.leaves_for(&self.query.start, self.query.end.as_deref());
+        let partitions = leaves.len() as u16;
         self.most =
             (self.read_ahead / usize::from(partitions)).clamp(LEAST_PAGE, limits::PAGE_BYTES);
         let part = |partition| Part {
             partition,
-            divisor: layout.divisor(partition),
+            divisor: if partitions == 1 { 1 } else { layout.divisor(partition) },
             parts: partitions,
             start: self.query.start.clone(),
             end: self.query.end.clone(),
@@ -211,7 +217,7 @@ impl Scan {
             low: 0,
             fetching: None,
         };
-        self.parts = Some(layout.leaves().map(part).collect());
+        self.parts = Some(leaves.into_iter().map(part).collect());
         Ok(())
     }
 
@@ -260,7 +266,7 @@ impl Scan {
         let mut heads: BinaryHeap<Head> =
             heads.filter_map(|(number, part)| Head::take(number, part, reverse)).collect();
         while self.left > 0 && pairs.len() < HANDED_PAIRS && bytes < self.read_ahead / HANDED_PART {
-            let Some(mut first) = heads.peek_mut().filter(|head| head.pair.left_out == 0) else {
+            let Some(first) = heads.peek_mut().filter(|head| head.pair.left_out == 0) else {
                 break;
             };
             let Some(part) = parts.get_mut(first.number) else { break };
@@ -268,12 +274,15 @@ impl Scan {
             // What comes next may lie in its next page.
             let must_wait = next.is_none() && !part.done;
             let Head { pair, .. } = match next {
-                Some(next) => std::mem::replace(&mut *first, next),
+                Some(next) => std::mem::replace(&mut *{ first }, next),
                 None => PeekMut::pop(first),
             };
-            bytes += pair.key.len() + pair.value.len();
-            pairs.push(Pair::of(pair));
-            self.left -= 1;
+            // A key that was deleted and then returned in a new key group can be in the pages of two parts.
+            if heads.peek().is_none_or(|next| next.pair.key != pair.key) {
+                bytes += pair.key.len() + pair.value.len();
+                pairs.push(Pair::of(pair));
+                self.left -= 1;
+            }
             if must_wait {
                 break;
             }

@@ -106,7 +106,11 @@ impl Client {
         loop {
             let pause_ms =
                 FIRST_PAUSE_MS << usize::saturating_sub(conflicts, SHORT_PAUSES - 1).min(DOUBLINGS);
-            let begin = message::Backup { step: Some(Step::Begin(pause_ms)), ..Default::default() };
+            let begin = message::Backup {
+                step: Some(Step::Begin(pause_ms)),
+                keeps_rules: true,
+                ..Default::default()
+            };
             let peer = match &self.way {
                 Way::Here(peer) => peer.clone(),
                 Way::Routed(router) => router.anybody(),
@@ -205,7 +209,7 @@ impl Client {
         step: Step,
         timeout: Duration,
     ) -> futures::future::BoxFuture<'_, Result<BackupReply>> {
-        let request = message::Backup { cut: cut.cut, node, step: Some(step) };
+        let request = message::Backup { cut: cut.cut, node, step: Some(step), keeps_rules: true };
         let sent = retry::until(timeout, self.seam.entropy.next_u64(), move |left| {
             let peer = match &self.way {
                 Way::Here(peer) => peer.clone(),

@@ -19,7 +19,7 @@ use crate::backup::{
 };
 use crate::client::operations::{Client, unexpected};
 use crate::rpc::message::{self, execute, executed, restore::Step};
-use crate::types::{Error, Freshness, Kind, PartitionId, Result, Token};
+use crate::types::{Error, Freshness, Kind, PartitionId, Result};
 
 /// The size of a request, unless one value is larger.
 const REQUEST_BYTES: usize = 256 * 1024;
@@ -70,6 +70,7 @@ impl Client {
             let message = "this backup has already been restored into the cluster; to restore it again, create a new cluster";
             return Err(Error::new(Kind::InvalidArgument, message));
         }
+        self.restore_rules(&verified.header.rules, timeout).await?;
         let restore = async {
             // Once any partition is finished, all have their keys.
             if open == partitions {
@@ -184,14 +185,14 @@ fn split(
     chunks: &mpsc::Sender<Chunk>,
     progress: Option<OnProgress>,
 ) -> Result<()> {
-    let Verified { mut file, info, id, .. } = verified;
+    let Verified { mut file, info, id, header } = verified;
     file.rewind()?;
     let (size, send) =
         (info.file_bytes, |chunk| chunks.blocking_send(chunk).map_err(|_| cancelled()));
     let mut visit = |records: &[Record<'_>], read: Progress| {
         let mut pending = BTreeMap::<u16, Vec<u8>>::new();
         for record in records {
-            let partition = Token::of(record.key).partition(partitions).0;
+            let partition = header.rules.token(record.key).partition(partitions).0;
             let chunk = pending.entry(partition).or_default();
             record.encode(chunk)?;
             if chunk.len() >= REQUEST_BYTES {

@@ -1,12 +1,12 @@
-//! The splits that a client knows of. It learns them from routes and from answers, and never forgets one.
+//! The splits and rules that a client knows of. It learns them from routes and from answers, and never forgets one.
 //!
-//! A node serves any partition that has ever existed, so a missing split costs a hop but never gives a wrong result.
+//! A node serves any partition that has ever existed, so a missing one costs a hop but never gives a wrong result.
 
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use crate::rpc::convert;
+use crate::rpc::{convert, message};
 use crate::types::{Layout, PartitionId};
 
 /// Clones share it.
@@ -27,8 +27,29 @@ impl KnownLayout {
     pub(in crate::client) fn set_roots(&self, roots: u16) {
         let mut layout = self.0.write();
         if layout.roots() == 0 {
-            *layout = Layout::new(roots);
+            let rules = std::mem::replace(&mut *layout, Layout::new(roots)).rules;
+            layout.rules = rules;
         }
+    }
+
+    pub(in crate::client) fn rules_version(&self) -> u32 {
+        self.0.read().rules.version()
+    }
+
+    /// Takes a node's rules if they are newer.
+    pub(in crate::client) fn learn_rules(&self, rules: &[message::Colocation]) {
+        if !rules.is_empty() {
+            let mut layout = self.0.write();
+            if rules.len() > layout.rules.all().len() {
+                layout.rules = convert::rules(rules);
+            }
+        }
+    }
+
+    pub(in crate::client) fn learn_routes(&self, routes: &message::Routes) {
+        self.set_roots(routes.partitions.try_into().unwrap_or(0));
+        self.learn(routes.leaves.iter().map(|leaf| leaf.partition));
+        self.learn_rules(&routes.rules);
     }
 
     /// Notes partitions that a node has named.

@@ -408,8 +408,7 @@ impl Router {
         for member in &routes.members {
             self.0.pool.set_address(NodeId(member.node), &member.address);
         }
-        self.0.layout.set_roots(partitions);
-        self.0.layout.learn(routes.leaves.iter().map(|leaf| leaf.partition));
+        self.0.layout.learn_routes(&routes);
         let nodes = |nodes: Vec<u64>| Vec::from_iter(nodes.into_iter().map(NodeId));
         let mut leaders = Vec::from_iter(routes.leaders.into_iter().map(convert::node_id));
         let mut holders = Vec::from_iter(routes.holders.into_iter().map(|it| nodes(it.nodes)));
@@ -469,6 +468,7 @@ mod tests {
             ..message::Member::default()
         };
         message::Routes {
+            rules: Default::default(),
             cluster: convert::cluster_bytes(Some(ClusterId(1))),
             epoch,
             partitions: 2,

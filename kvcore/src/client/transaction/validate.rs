@@ -63,7 +63,7 @@ impl Transaction {
     async fn validate_at_leaders(&self, checks: &Part) -> Result<bool> {
         let (client, layout) = (&self.client, self.client.layout(self.left()?).await?);
         client.limits.check_transaction(checks)?;
-        limits::check_transaction_range_bytes(checks.range_weight() * usize::from(layout.count()))?;
+        limits::check_transaction_range_bytes(checks.range_weight(&layout))?;
         let _room = client.in_flight.take(checks.weight())?;
         // All counts must be older than the first request.
         let counts = &client.background.deletion_counts;

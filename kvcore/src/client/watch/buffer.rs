@@ -22,7 +22,7 @@ const BUFFER_BYTES: usize = 1024 * 1024;
 /// What a change counts besides its key and value.
 const OVERHEAD: usize = 128;
 
-/// The slot of a watch of one key. The key's positions continue through all splits, so it needs no other.
+/// The slot of a watch of one key or key group. Its positions continue through all splits, so it needs no other.
 pub(super) const SINGLE: PartitionId = PartitionId(0);
 
 /// A change to a watched key.
@@ -223,6 +223,10 @@ pub(super) struct Want {
 pub(super) struct Buffer {
     pub(super) filter: Arc<Filter>,
     pub(super) quota: Option<Arc<Quota>>,
+    /// Whether it has only the slot [`SINGLE`].
+    single: bool,
+    /// The version of the rules that it was opened with.
+    pub(super) rules: u32,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -237,6 +241,7 @@ impl Buffer {
     ) -> Buffer {
         let slot = |at| Slot { fetched: at, taken: at, queued: 0, replaced: false };
         let slots = cursor.positions.iter().map(|&(id, at)| (id, slot(at)));
+        let (single, rules) = (layout.single_leaf(&filter).is_some(), layout.rules.version());
         let state = State {
             layout,
             slots: slots.collect(),
@@ -250,7 +255,14 @@ impl Buffer {
             marker: if mark_synced { Marker::AwaitsTargets } else { Marker::NotWanted },
             error: None,
         };
-        Buffer { filter: Arc::new(filter), quota, state: Mutex::new(state), changed: Notify::new() }
+        Buffer {
+            filter: Arc::new(filter),
+            quota,
+            single,
+            rules,
+            state: Mutex::new(state),
+            changed: Notify::new(),
+        }
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -319,7 +331,7 @@ impl Buffer {
     pub(super) fn push_listed(&self, mut pairs: Vec<Pair>) -> bool {
         self.change(|state| {
             pairs.retain(|pair| {
-                let slot = if self.filter.exact { SINGLE } else { state.layout.leaf_of(&pair.key) };
+                let slot = if self.single { SINGLE } else { state.layout.leaf_of(&pair.key) };
                 pair.revision <= state.listed_revision(slot)
             });
             let bytes = pairs.iter().map(|it| OVERHEAD + it.key.len() + it.value.len()).sum();
@@ -367,7 +379,7 @@ impl Buffer {
 
     /// The slot that a partition's journal feeds, if there is one now.
     fn slot(&self, state: &mut State, partition: PartitionId) -> Option<PartitionId> {
-        match self.filter.exact {
+        match self.single {
             true => state.layout.holds(partition, &self.filter.key).then_some(SINGLE),
             false => state.refine(partition).then_some(partition),
         }

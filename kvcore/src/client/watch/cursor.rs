@@ -42,13 +42,24 @@ pub(super) struct Origin {
     pub(super) listed: ByPartition,
 }
 
-fn hash(filter: &Filter) -> [u8; 8] {
-    xxh3_64_with_seed(&filter.key, filter.exact.into()).to_le_bytes()
+/// It differs within a key group, because a position from before the rule is of another partition.
+fn hash(filter: &Filter, grouped: bool) -> [u8; 8] {
+    xxh3_64_with_seed(&filter.key, u64::from(filter.exact) + 2 * u64::from(grouped)).to_le_bytes()
 }
 
 impl Origin {
     pub(super) fn new(cluster: &[u8], filter: &Filter, listed: ByPartition) -> Origin {
-        Origin { cluster: cluster.to_vec(), filter: hash(filter), listed }
+        Origin { cluster: cluster.to_vec(), filter: hash(filter, false), listed }
+    }
+
+    /// The same for a filter that may lie within a key group.
+    pub(super) fn under(self, layout: &Layout, filter: &Filter) -> Origin {
+        Origin { filter: hash(filter, layout.rules.is_grouped(&filter.key)), ..self }
+    }
+
+    /// Whether it is of this cluster, from before the filter became part of a key group.
+    pub(super) fn predates_group(&self, cluster: &[u8], layout: &Layout, filter: &Filter) -> bool {
+        self.cluster == cluster && self.filter != hash(filter, layout.rules.is_grouped(&filter.key))
     }
 }
 
@@ -126,7 +137,7 @@ impl Cursor {
     /// Parses a cursor that is meant to resume a watch of that filter.
     pub(super) fn parse(text: &str, filter: &Filter) -> Result<Cursor> {
         let cursor = Cursor::decode(text)?;
-        if cursor.origin.filter != hash(filter) {
+        if [false, true].into_iter().all(|grouped| cursor.origin.filter != hash(filter, grouped)) {
             return Err(invalid("the cursor belongs to a watch of another key or prefix"));
         }
         Ok(cursor)

@@ -55,7 +55,7 @@ impl Default for Hub {
 
 /// Watches that share polls. It ends with its last member.
 pub(super) struct Group {
-    /// The leaf that held the key of each member when it joined; `None` for prefixes.
+    /// The leaf that held the key or key group of each member when it joined; `None` for other prefixes.
     leaf: Option<PartitionId>,
     /// The partitions that it polls.
     polled: AtomicUsize,
@@ -120,7 +120,7 @@ impl Hub {
         layout: &Layout,
     ) -> Result<Arc<Group>> {
         let member = buffer.clone();
-        let leaf = buffer.filter.exact.then(|| layout.leaf_of(&buffer.filter.key));
+        let leaf = layout.single_leaf(&buffer.filter);
         let (mut groups, mut watches) = (self.groups.lock(), 0);
         groups.retain(|group| {
             let members = group.members.lock().len();

@@ -83,6 +83,9 @@ impl Client {
         let cluster = subscribed.values().next().map(|it| it.cluster.as_ref()).unwrap_or_default();
         let now = positions(&subscribed);
         let cursor = match resumed {
+            Some(cursor) if cursor.origin.predates_group(cluster, &layout, &filter) => {
+                return Err(history_lost());
+            }
             Some(cursor) => {
                 let cursor = cursor.resumed(cluster, &layout, &now)?;
                 if cursor.positions.iter().zip(subscribed.values()).any(|(at, it)| at.1 < it.oldest)
@@ -94,7 +97,9 @@ impl Client {
             None => {
                 let listed = subscribed.iter().filter(|_| query.initial);
                 let listed = listed.map(|(slot, it)| (*slot, it.revision));
-                let origin = Arc::new(Origin::new(cluster, &filter, listed.collect()));
+                let origin = Arc::new(
+                    Origin::new(cluster, &filter, listed.collect()).under(&layout, &filter),
+                );
                 Cursor {
                     origin,
                     positions: now.as_slice().into(),
@@ -136,25 +141,23 @@ impl Client {
         let left = || deadline.saturating_duration_since(Instant::now());
         let mut layout = self.layout(timeout).await?;
         loop {
-            let leaves = match filter.exact {
-                true => vec![layout.leaf_of(&filter.key)],
-                false => layout.leaves().collect(),
-            };
+            let (single, rules) = (layout.single_leaf(filter), Some(layout.rules.version()));
+            let leaves = single.map_or_else(|| layout.leaves().collect(), |leaf| vec![leaf]);
             let steps = leaves.iter().map(|leaf| {
                 let (partition, filter) = (leaf.0.into(), Some(filter.clone().into()));
-                (*leaf, Step::Subscribe(message::Subscribe { partition, filter }))
+                (*leaf, Step::Subscribe(message::Subscribe { partition, filter, rules }))
             });
             let results = self.steps(steps.collect(), Freshness::default(), left()).await?;
             let mut subscribed = Subscriptions::new();
             for (leaf, result) in leaves.iter().zip(results) {
                 if let Some(executed::Result::Subscribed(answer)) = result {
-                    subscribed.insert(if filter.exact { SINGLE } else { *leaf }, answer);
+                    subscribed.insert(if single.is_some() { SINGLE } else { *leaf }, answer);
                 }
             }
             if subscribed.len() == leaves.len() {
                 return Ok((layout, subscribed));
             }
-            // The others have split, and have named their leaves.
+            // The others have split or know another rule, and have said so.
             let before = std::mem::replace(&mut layout, self.layout(left()).await?);
             if before == layout {
                 return Err(unexpected());
@@ -168,6 +171,11 @@ impl Client {
         // Keys that changed during the listing were left out of it. Their events lie before these positions.
         while buffer.awaits_targets() {
             match self.subscribe(&buffer.filter, TIMEOUT).await {
+                Ok((layout, _))
+                    if layout.rules.affect_since(buffer.rules, buffer.filter.borrowed()) =>
+                {
+                    return Err(history_lost());
+                }
                 Ok((_, all)) => buffer.set_targets(&positions(&all)),
                 Err(error) => pause_after(error).await?,
             }

@@ -13,6 +13,7 @@ use crate::node::rebalance::{catch_up, executor, scheduler};
 use crate::node::replicas::{log_compaction, quiescence, reclaim, reconciler, scrub, splitter};
 use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
+use crate::node::service::key_groups;
 use crate::node::service::transactions::resolver;
 use crate::node::storage::space::Keeper;
 
@@ -44,6 +45,7 @@ pub(super) fn spawn_all(
     spawn!(catch_up::run, [cluster, host, disk]);
     spawn!(access::run, [cluster, options]);
     spawn!(resolver::run, [service]);
+    spawn!(key_groups::driver::run, [service]);
     spawn!(sweeper::run, [service]);
     spawn!(scrub::run, [cluster, host, disk, counters, options, seam]);
     spawn!(report::run, [host, disk]);

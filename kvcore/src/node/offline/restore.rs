@@ -126,7 +126,9 @@ impl Plan {
             private_file().open(dir.join(TLS_REQUIRED))?;
         }
         let engine = open_state(&dir.join(STATE))?;
-        let mut importer = Importer::new(engine.clone(), self.config.partitions, self.revision)?;
+        let rules = reader.header().rules.clone();
+        let mut importer =
+            Importer::new(engine.clone(), self.config.partitions, self.revision, rules.clone())?;
         let (info, _) = reader.read_all(&mut |records, progress| {
             importer.import(records).and_then(|()| proceed(progress))
         })?;
@@ -146,7 +148,7 @@ impl Plan {
         batch.put(
             Family::Meta,
             keys::state(GroupId::Metadata),
-            State::unfounded(self.policy, self.auto_split).encode()?,
+            State::unfounded(self.policy, self.auto_split, rules).encode()?,
         );
         importer.write(&batch)?;
         engine.flush()?;

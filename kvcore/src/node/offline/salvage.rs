@@ -165,7 +165,13 @@ impl Salvage {
             report.add_doubts(export, summary, &summaries, &commits)?;
         }
         let commits = Vec::from_iter(commits);
+        // The metadata may be older than a partition.
+        let mut rules = state.key_groups.rules.clone();
+        for export in &exports {
+            rules = std::cmp::max_by_key(rules, export.rules()?, |it| it.version());
+        }
         let header = Header {
+            rules: rules.clone(),
             cluster: report.cluster.clone(),
             created_ms: now_ms,
             settings,
@@ -175,8 +181,10 @@ impl Salvage {
             tls: dirs.iter().any(|dir| dir.join(TLS_REQUIRED).exists()),
             access: state.policy.changes(),
         };
-        let exports =
-            exports.into_iter().map(|export| export.resolved(&commits)).collect::<Result<_>>()?;
+        let exports = exports
+            .into_iter()
+            .map(|export| export.with_rules(rules.clone()).resolved(&commits))
+            .collect::<Result<_>>()?;
         Ok(Salvage { report, header, exports, _survivors: survivors })
     }
 

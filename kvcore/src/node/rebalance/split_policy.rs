@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use crate::metadata::State;
 use crate::node::context::Vitals;
 use crate::node::health::report::Size;
-use crate::types::{NodeId, PartitionId, level, limits};
+use crate::types::{Layout, NodeId, PartitionId, level, limits};
 
 /// Automatic splits give each node at least this many partitions to lead.
 const PER_NODE: usize = 2;
+/// A split was in vain if one half is this many times as large as the other.
+const UNEVEN: u64 = 4;
 const MIB: u64 = 1024 * 1024;
 
 /// What a split has to wait for.
@@ -37,7 +39,9 @@ pub(crate) fn wanted(
             Some("requested")
         } else if !scaling.auto_split {
             None
-        } else if sizes.get(&id).is_some_and(|size| size.bytes > scaling.split_size) {
+        } else if sizes.get(&id).is_some_and(|size| size.bytes > scaling.split_size)
+            && !is_mostly_one_group(layout, sizes, id)
+        {
             Some("size")
         } else {
             (usize::from(layout.divisor(id)) < PER_NODE * staying).then_some("nodes")
@@ -51,6 +55,18 @@ pub(crate) fn wanted(
     by_id.into_iter().take(left).collect()
 }
 
+/// Whether a leaf has most of what its parent would have. Hashing alone divides evenly, so a further split would not help.
+fn is_mostly_one_group(
+    layout: &Layout,
+    sizes: &BTreeMap<PartitionId, Size>,
+    leaf: PartitionId,
+) -> bool {
+    let bytes = |id| sizes.get(&id).map_or(0, |size| size.bytes);
+    let others = |parent| layout.leaves_of(parent).filter(|id| *id != leaf).map(bytes).sum::<u64>();
+    !layout.rules.is_empty()
+        && layout.parent(leaf).is_some_and(|parent| others(parent) < bytes(leaf) / UNEVEN)
+}
+
 /// Why a split cannot begin now. `vitals` has the reachable nodes.
 pub(crate) fn obstacle(
     state: &State,
@@ -61,6 +77,9 @@ pub(crate) fn obstacle(
     let waiting = |text: String| Some(Obstacle { text, space: false });
     if state.tuning.paused {
         return waiting("rebalancing is paused; run `distkv resume`".into());
+    }
+    if state.key_groups.declaration.is_some() {
+        return waiting("a key group is being declared".into());
     }
     if state.moves.contains_key(&partition) || state.sound(partition) < state.replication_factor() {
         return waiting("the partition's replicas are moving".into());

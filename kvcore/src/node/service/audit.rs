@@ -75,6 +75,7 @@ fn text(request: Audit<'_>) -> String {
         Audit::Join(join) => {
             format!("Join {{ node: {}, address: {:?} }}", NodeId(join.node), join.address)
         }
+        Audit::Colocate(rule) => format!("{rule:?}"),
         Audit::Restore(partition) => format!("Restore {{ partition: {partition} }}"),
     }
 }

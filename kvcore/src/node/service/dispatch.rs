@@ -16,10 +16,11 @@ use tokio::time::Instant;
 
 use super::audit::{self, AdminAction};
 use super::authorization::{authorize, node_only, user_name};
-use super::join::{admit, members};
+use super::join::admit;
 use super::raft_messages::{confirm, replicate};
 use super::read_reservations::ReadReservations;
-use super::{backup, kv};
+use super::routes::routes;
+use super::{backup, key_groups, kv};
 use crate::metadata::Change;
 use crate::node::admin;
 use crate::node::admin::{access, checks, upgrade};
@@ -31,11 +32,11 @@ use crate::node::replicas::{quiescence, splitter};
 use crate::raft::blocking;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::operation::{Description, Needs, Priority, describe, weight};
-use crate::rpc::{Answer, Caller, Handler, Monitored, Origin, convert};
+use crate::rpc::{Answer, Caller, Handler, Monitored, Origin};
 use crate::types::access::Principal;
 use crate::types::level;
 use crate::types::log_limit::LogLimit;
-use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Owner, PartitionId, Result, Token};
+use crate::types::{Budget, ClusterId, Error, Kind, NodeId, Owner, Result};
 
 /// The node's handler. It answers `Unavailable` before the node has started and after it stopped.
 pub(crate) struct Handlers {
@@ -339,6 +340,9 @@ fn serve(
         request::Body::Backup(asked) => Box::pin(async move {
             backup::serve(&core.service, &core.backups, asked, timeout).await.map(Into::into)
         }),
+        request::Body::Colocate(asked) => Box::pin(async move {
+            key_groups::request::serve(&core.service, asked, timeout).await.map(Into::into)
+        }),
         request::Body::Route(_) => now(reply::Body::Routes(routes(&core.cluster, &core.host)?)),
         request::Body::Describe(asked) => Box::pin(async move {
             admin::describe(&core.cluster, &core.host, &core.disk, asked)
@@ -453,33 +457,6 @@ fn check_member(cluster: ClusterId, removed: &BTreeSet<NodeId>, caller: &Caller)
             "only members of the cluster may send this request",
         )),
     }
-}
-
-fn routes(cluster: &ClusterView, host: &Host) -> Result<message::Routes> {
-    let state = cluster.state();
-    let layout = state.layout()?;
-    let route = |partition: PartitionId| {
-        let placed = state.table.assignment(partition);
-        let leader = match host.replica(partition) {
-            Some(replica) => replica.group().leader().map(|(_, node)| node),
-            None => placed.and_then(|placed| placed.preferred),
-        };
-        let holders = placed.iter().flat_map(|placed| &placed.replicas).map(|it| it.node.0);
-        let (leader, holders) = (leader.map_or(0, |node| node.0), holders.collect());
-        message::Leaf { partition: partition.0.into(), leader, holders }
-    };
-    let roots = (0..layout.roots()).map(|root| route(layout.descend(PartitionId(root), Token(0))));
-    let (leaders, holders) =
-        roots.map(|it| (it.leader, message::Holders { nodes: it.holders })).unzip();
-    Ok(message::Routes {
-        epoch: state.epoch().0,
-        partitions: layout.roots().into(),
-        leaders,
-        members: members(cluster),
-        cluster: convert::cluster_bytes(Some(cluster.id)),
-        holders,
-        leaves: layout.leaves().filter(|leaf| leaf.0 >= layout.roots()).map(route).collect(),
-    })
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::key_groups::retries;
 use super::reads::read;
 use super::replica_checks::{RECORD, keys, named, serves};
 use super::transactions::requests::transact;
@@ -100,17 +101,29 @@ pub(crate) async fn run(
         .await;
     }
     let layout = service.cluster.state().layout()?.clone();
-    let partition =
-        partition_of(&service.options.limits, &layout, describe_execute(&execute).route)?;
-    if layout.has_split(partition) {
-        return Box::pin(fan_out::run(service, &layout, partition, execute, room, timeout)).await;
+    let (route, known_rules) = (describe_execute(&execute).route, execute.rules);
+    let partition = partition_of(&service.options.limits, &layout, route).map_err(|error| {
+        match known_rules > Some(layout.rules.version()) {
+            true => Error::new(Kind::Unavailable, "this node has not learned of a key group yet")
+                .because(error),
+            false => error,
+        }
+    })?;
+    let mut executed = match fan_out::is_needed(&layout, partition, route) {
+        true => Box::pin(fan_out::run(service, &layout, partition, execute, room, timeout)).await?,
+        false => at_leaf(service, &layout, partition, execute, room, timeout).await?,
+    };
+    if executed.rules.is_empty() && known_rules.is_some_and(|known| known < layout.rules.version())
+    {
+        executed.rules = convert::rules_to_wire(&layout.rules);
     }
-    at_leaf(service, partition, execute, room, timeout).await
+    Ok(executed)
 }
 
-/// As [`run`], for a valid operation that this leaf is to execute.
+/// As [`run`], for a valid operation that this leaf is to execute. All further routing uses the same layout.
 pub(super) async fn at_leaf(
     service: &KvService,
+    layout: &Layout,
     partition: PartitionId,
     mut execute: message::Execute,
     room: Room,
@@ -133,7 +146,13 @@ pub(super) async fn at_leaf(
         if freshness.is_none() && !matches!(execute.operation, Some(execute::Operation::Restore(_)))
         {
             replica.check_restored()?;
-            fan_out::commit_if_spread(&service.cluster, partition, &mut execute);
+            if !layout.rules.is_empty()
+                && let Some(answer) =
+                    Box::pin(retries::earlier_answer(service, partition, &execute, timeout)).await?
+            {
+                return Ok(answer);
+            }
+            fan_out::commit_if_spread(layout, partition, &mut execute);
         }
         let level = describe_execute(&execute).level;
         if let Some(feature) = level {
@@ -141,7 +160,7 @@ pub(super) async fn at_leaf(
         }
         let done = match freshness {
             Some(freshness) => read(service, replica, &execute, freshness, &room).await,
-            None => return write(service, replica, execute, room, timeout).await,
+            None => return write(service, layout, replica, execute, room, timeout).await,
         };
         match done {
             // Somebody else may be able to.
@@ -240,6 +259,7 @@ fn choose(
 /// Writes, as the leader.
 async fn write(
     service: &KvService,
+    layout: &Layout,
     replica: &Arc<Replica>,
     execute: message::Execute,
     room: Room,
@@ -265,7 +285,7 @@ async fn write(
             | execute::Operation::Reserve(_)
             | execute::Operation::Participate(_),
         ) => {
-            return Box::pin(transact(service, replica, execute, room, timeout)).await;
+            return Box::pin(transact(service, layout, replica, execute, room, timeout)).await;
         }
         Some(execute::Operation::Coordinate(_)) => {
             return Box::pin(coordination::serve(service, replica, execute, room, timeout)).await;

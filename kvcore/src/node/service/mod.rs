@@ -6,6 +6,7 @@
 //! - `reads` serves single reads from a local replica, and `read_batch` batches of them.
 //! - `transactions` runs two-phase commit.
 //! - `backup` serves backups and restores.
+//! - `key_groups` declares rules, and `routes` builds the routing table for clients.
 //! - `gateway` serves the public gRPC API.
 //! - `fan_out` serves requests that name a partition that has split.
 //! - `typed_status` builds its status messages.
@@ -19,6 +20,7 @@ pub(super) mod dispatch;
 mod fan_out;
 pub(super) mod gateway;
 mod join;
+pub(super) mod key_groups;
 pub(super) mod kv;
 mod raft_messages;
 mod read_batch;
@@ -26,5 +28,6 @@ mod read_reservations;
 mod reads;
 mod replica_checks;
 pub(super) mod response_quota;
+mod routes;
 pub(super) mod transactions;
 mod typed_status;

@@ -14,7 +14,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use super::reads::{deletion_count, page, span, value};
-use super::replica_checks::{damaged, named, serves};
+use super::replica_checks::{check_absent, damaged, named, serves};
 use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::partition::{Readers, Replica};
@@ -102,6 +102,15 @@ pub(super) async fn run(
     }
     let found =
         |read: &message::ReadResult| matches!(&read.result, Some(Answer::Value(it)) if it.found);
+    for ((key, partition), read) in batch.keys.iter().zip(&partitions).zip(&mut results) {
+        if !found(read)
+            && ready
+                .get(partition)
+                .is_some_and(|(replica, how)| check_absent(replica, [key], *how).is_err())
+        {
+            read.result = None;
+        }
+    }
     let counted = needs_leader && !results.iter().all(found);
     let deletion_counts =
         ready.values().filter(|_| counted).map(|it| deletion_count(&it.0)).collect();

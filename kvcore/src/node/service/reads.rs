@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::coordination;
-use super::replica_checks::damaged;
+use super::replica_checks::{check_absent, damaged};
 use crate::node::context::KvService;
 use crate::partition::{Moment, Pair, Replica, Span, Value};
 use crate::rpc::convert;
@@ -57,10 +57,12 @@ async fn find(
     match &execute.operation {
         Some(execute::Operation::Get(get)) => {
             let (found, how) = replica.read(&get.key, wanted).await?;
+            check_absent(replica, found.is_none().then_some(&get.key), how)?;
             Ok(executed::Result::Value(value(found, how)))
         }
         Some(execute::Operation::GetMany(many)) => {
             let (moment, how) = replica.moment(&many.keys, wanted).await?;
+            check_absent(replica, &many.keys, how)?;
             // The keys are slices of the packet they came in; they go with it.
             let keys = many.keys.clone();
             let values =

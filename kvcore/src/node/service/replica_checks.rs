@@ -1,24 +1,23 @@
 //! The checks that all kinds of key-value requests share: whether a replica is the right one, has space and is intact.
 
+use bytes::Bytes;
+
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::types::transaction::{Access, Part};
-use crate::types::{Change, Error, Kind, Layout, PartitionId, Result, Room, Token};
+use crate::types::{Change, Consistency, Error, Kind, Layout, PartitionId, Result, Room, Token};
 
 /// About what a record of the state takes besides key and value, in bytes.
 pub(super) const RECORD: usize = 256;
 
 /// The single keys that a part reads or writes.
 pub(super) fn keys(part: &Part) -> impl Iterator<Item = &[u8]> {
-    part.accesses().filter_map(|access| match access {
-        Access::Read(key) | Access::Write(key) => Some(key),
-        Access::Range(..) => None,
-    })
+    part.accesses().filter_map(Access::key)
 }
 
-/// The partition that a request names, if all its keys are of that one.
+/// The partition that a request names, if all its keys are of that one, or were before they had a rule.
 pub(super) fn named<'a>(
     layout: &Layout,
     partition: u32,
@@ -35,13 +34,29 @@ pub(super) fn named<'a>(
             .with("partition", partition));
     }
     let tokens = layout.tokens(named);
-    match keys.all(|key| tokens.contains(&Token::of(key).0)) {
+    match keys.all(|key| {
+        tokens.contains(&layout.rules.token(key).0) || tokens.contains(&Token::of(key).0)
+    }) {
         true => Ok(named),
         false => Err(Error::new(
             Kind::InvalidArgument,
             "a key does not belong to the requested partition",
         )
         .with("partition", named)),
+    }
+}
+
+/// Checks, after a read, that keys which it may have found absent cannot exist in another leaf.
+pub(super) fn check_absent<'a>(
+    replica: &Replica,
+    keys: impl IntoIterator<Item = &'a Bytes>,
+    how: Consistency,
+) -> Result<()> {
+    let mut keys = keys.into_iter().map(|key| &key[..]).peekable();
+    if how == Consistency::Stale || keys.peek().is_none() {
+        Ok(())
+    } else {
+        replica.check_placed(keys)
     }
 }
 

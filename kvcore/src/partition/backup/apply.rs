@@ -10,10 +10,11 @@ use std::time::Duration;
 use crate::backup::Record;
 use crate::engine::{Batch, Engine, Family, View, keys};
 use crate::partition::apply::Partition;
-use crate::partition::records;
+use crate::partition::{key_groups, records};
 use crate::raft::Apply;
 use crate::types::coordination::RestoreStep;
-use crate::types::{GroupId, Kind, Outcome, PartitionId, Result, Revision, Token};
+use crate::types::key_groups::Rules;
+use crate::types::{GroupId, Kind, Outcome, PartitionId, Result, Revision};
 
 /// The longest that a write waits for the engine's compaction.
 const STALL: Duration = Duration::from_secs(120);
@@ -60,15 +61,16 @@ impl Partition {
         match (self.restore.record, step) {
             (Some((id, true)), _) if id == backup => return Ok(Outcome::Found(false)),
             (Some((id, false)), _) if id == backup => {}
-            (None, RestoreStep::Check | RestoreStep::Begin(_))
-                if self.header.revision < self.split.step() => {}
+            (None, RestoreStep::Check | RestoreStep::Begin(_)) if !self.was_written() => {}
             _ => return refused(Kind::Conflict),
         }
         let finished = match *step {
             RestoreStep::Check => return Ok(Outcome::Found(true)),
             RestoreStep::Records(encoded) => {
                 let valid = |all: &Vec<Record<'_>>| {
-                    all.iter().all(|it| it.revision <= self.header.revision)
+                    all.iter().all(|it| {
+                        it.revision <= self.header.revision && self.key_groups.accepts(it.key)
+                    })
                 };
                 let Some(all) = Record::decode_all(encoded).ok().filter(valid) else {
                     return refused(Kind::InvalidArgument);
@@ -76,9 +78,11 @@ impl Partition {
                 all.iter().try_for_each(|record| self.import(record, batch))?;
                 return Ok(Outcome::Found(true));
             }
+            RestoreStep::Begin(_) if self.key_groups.fence.is_some() => {
+                return Ok(Outcome::Contended);
+            }
             RestoreStep::Begin(revision) => {
-                let missing = revision.saturating_sub(self.header.revision);
-                self.header.revision += missing.next_multiple_of(self.split.step());
+                self.raise_revision(revision);
                 false
             }
             RestoreStep::Finish => true,
@@ -106,6 +110,7 @@ impl Partition {
 pub struct Importer {
     engine: Arc<dyn Engine>,
     partitions: Vec<Partition>,
+    rules: Rules,
 }
 
 impl Importer {
@@ -113,11 +118,19 @@ impl Importer {
     ///
     /// # Errors
     /// As [`Engine::write`].
-    pub fn new(engine: Arc<dyn Engine>, partitions: u16, revision: Revision) -> Result<Importer> {
-        let (mut importer, mut batch) = (Importer { engine, partitions: Vec::new() }, Batch::new());
+    pub fn new(
+        engine: Arc<dyn Engine>,
+        partitions: u16,
+        revision: Revision,
+        rules: Rules,
+    ) -> Result<Importer> {
+        let (mut importer, mut batch) =
+            (Importer { engine, partitions: Vec::new(), rules }, Batch::new());
         for number in 0..partitions {
             let mut partition = Partition::offline(PartitionId(number), importer.engine.clone());
             partition.header.revision = revision;
+            let record = key_groups::apply::Record::restored(partitions, importer.rules.clone());
+            partition.store_key_groups(record, &mut batch)?;
             partition.store_header(&mut batch)?;
             importer.partitions.push(partition);
         }
@@ -132,7 +145,7 @@ impl Importer {
         let bytes = records.iter().map(|record| record.key.len() + record.value.len() + 16).sum();
         let (count, mut batch) = (self.partitions.len() as u16, Batch::with_capacity(bytes));
         for record in records {
-            let number = Token::of(record.key).partition(count).0;
+            let number = self.rules.token(record.key).partition(count).0;
             if let Some(partition) = self.partitions.get_mut(usize::from(number)) {
                 partition.import(record, &mut batch)?;
             }

@@ -13,14 +13,14 @@ use crate::engine::{BULK_BYTES, Batch, Family, Measure, View, keys, overlaid};
 use crate::partition::apply::{Header, split_stored};
 use crate::partition::elapsed::Elapsed;
 use crate::partition::expiry::apply::{self as expiry, Expires};
-use crate::partition::records;
 use crate::partition::split;
 use crate::partition::transactions::apply::{Record as Transaction, revisions};
+use crate::partition::{key_groups, records};
 use crate::types::expiry::{ELECTIONS, LOCKS};
+use crate::types::key_groups::Rules;
 use crate::types::transaction::AttemptId;
 use crate::types::{
-    Bug, Change, Error, GroupId, Kind, PartitionId, ReplicaId, Result, Revision, Token, limits,
-    planted,
+    Bug, Change, Error, GroupId, Kind, PartitionId, ReplicaId, Result, Revision, limits, planted,
 };
 
 /// Keys per block at most, which bounds the memory for small ones.
@@ -40,6 +40,8 @@ pub struct Export {
     pub(super) replica: Option<ReplicaId>,
     /// The tokens whose keys are exported.
     tokens: RangeInclusive<u64>,
+    /// The rules of the cluster, if the view may be older than some.
+    latest_rules: Rules,
 }
 
 /// What the other partitions of a backup must know of a view.
@@ -75,7 +77,14 @@ pub(super) fn restoring() -> Error {
 
 impl Export {
     pub(super) fn new(partition: PartitionId, view: Arc<dyn View>, now: u64) -> Export {
-        Export { partition, view, now, replica: None, tokens: 0..=u64::MAX }
+        Export {
+            partition,
+            view,
+            now,
+            replica: None,
+            tokens: 0..=u64::MAX,
+            latest_rules: Rules::default(),
+        }
     }
 
     /// For the state of a stopped replica.
@@ -91,6 +100,20 @@ impl Export {
     #[must_use]
     pub fn restricted(self, tokens: RangeInclusive<u64>) -> Export {
         Export { tokens, ..self }
+    }
+
+    /// The rules for key groups that it has.
+    ///
+    /// # Errors
+    /// `Corruption`, `Internal`.
+    pub fn rules(&self) -> Result<Rules> {
+        Ok(key_groups::apply::Record::read(self.view.as_ref(), self.group())?.rules)
+    }
+
+    /// The same view without the keys under rules that it lacks. Those keys were deleted before the rule was declared.
+    #[must_use]
+    pub fn with_rules(self, latest_rules: Rules) -> Export {
+        Export { latest_rules, ..self }
     }
 
     /// Its partition.
@@ -196,11 +219,14 @@ impl Export {
         };
         let Some(last) = page.items.last() else { return Ok((Block::default(), None)) };
         let next = [&user_key(&last.key)?[..], &[0]].concat();
-        let expiries = self.expiries(start, &next)?;
+        let (expiries, rules) = (self.expiries(start, &next)?, self.rules()?);
         let (mut encoded, mut totals) = (Vec::with_capacity(BLOCK_BYTES), Totals::default());
         for item in &page.items {
             let (key, (revision, value)) = (user_key(&item.key)?, split_stored(&item.value)?);
-            if self.tokens != (0..=u64::MAX) && !self.tokens.contains(&Token::of(&key).0) {
+            let deleted = self.latest_rules.find(&key).is_some() && rules.find(&key).is_none();
+            if deleted
+                || self.tokens != (0..=u64::MAX) && !self.tokens.contains(&rules.token(&key).0)
+            {
                 continue;
             }
             let expires = expiries.get(&key).into_iter().flatten().find(|(of, _)| *of == revision);

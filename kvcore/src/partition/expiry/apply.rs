@@ -156,6 +156,7 @@ impl Partition {
             }
             Coordination::Unsubscribe(ref filters) => self.journal.unsubscribe(filters, batch),
             Coordination::Restore(backup, ref step) => self.restore(backup, step, batch),
+            Coordination::Declare(ref declaration) => self.declare(declaration, batch),
             Coordination::Seal(split) => self.decide_split(split, true, batch),
             Coordination::CancelSplit(split) => self.decide_split(split, false, batch),
         }

@@ -19,7 +19,7 @@ use crate::partition::apply::Header;
 use crate::partition::records;
 use crate::partition::watch::apply::changes;
 use crate::raft::blocking_in_place;
-use crate::types::{Bug, Error, GroupId, Kind, Layout, PartitionId, Result, planted};
+use crate::types::{Bug, Error, GroupId, Kind, Layout, PartitionId, Result, Token, planted};
 
 /// Files are not worth their syncs for less data than this.
 const SMALL_BYTES: usize = 1024 * 1024;
@@ -214,6 +214,13 @@ impl Copier {
             (Subject::Session, _) if planted(Bug::UninheritedSessions) => &[],
             (Subject::Key(key), _) | (Subject::KeyInValue, Some(key)) => {
                 if self.layout.holds(children[0], key) { lower } else { upper }
+            }
+            (Subject::Lease(id), _) => {
+                if self.layout.tokens(children[0]).contains(&Token::of(id).0) {
+                    lower
+                } else {
+                    upper
+                }
             }
             // Steps that are addressed to a partition that has split go to its first leaf.
             (Subject::Decision, _) => lower,

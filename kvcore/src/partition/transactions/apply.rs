@@ -15,7 +15,7 @@ use crate::engine::{Batch, Family, View, keys};
 use crate::partition::apply::Partition;
 use crate::raft::blocking_in_place;
 use crate::types::command::Written;
-use crate::types::transaction::{Access, AttemptId, Part, Step, Votes};
+use crate::types::transaction::{Access, AttemptId, Check, Part, Step, Votes};
 use crate::types::{
     Bug, Change, Error, GroupId, Kind, Outcome, PartitionId, Result, Revision, limits, planted,
 };
@@ -108,7 +108,7 @@ impl Partition {
             _ if !self.expiry.allows(part) => return Ok(Outcome::Contended),
             _ => {}
         }
-        if let Some(failed) = self.failed_check(part, batch)? {
+        if let Some(failed) = self.failed_check(&part.checks, batch)? {
             return Ok(failed);
         }
         let (first_revision, own) = self.assign_revisions(&part.writes, batch)?;
@@ -139,7 +139,7 @@ impl Partition {
         if self.locks.is_full() || self.locks.table().knows(attempt) || !self.expiry.allows(part) {
             return Ok(Outcome::Contended);
         }
-        if let Some(failed) = self.failed_check(part, batch)? {
+        if let Some(failed) = self.failed_check(&part.checks, batch)? {
             return Ok(failed);
         }
         let (first_revision, results) = self.assign_revisions(&part.writes, batch)?;
@@ -234,9 +234,13 @@ impl Partition {
         Ok(())
     }
 
-    fn failed_check(&mut self, part: &Part<&[u8]>, batch: &Batch) -> Result<Option<Outcome>> {
+    pub(in crate::partition) fn failed_check(
+        &mut self,
+        all: &[(u32, Check<&[u8]>)],
+        batch: &Batch,
+    ) -> Result<Option<Outcome>> {
         let group = self.group;
-        checks::first_failed(&mut (self, batch), group, &part.checks)
+        checks::first_failed(&mut (self, batch), group, all)
     }
 }
 

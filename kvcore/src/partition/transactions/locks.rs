@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::footprint::{Footprint, range};
-use crate::types::transaction::{Access, AttemptId};
+use crate::types::transaction::{Access, AttemptId, behind};
 use crate::types::{Bug, PartitionId, limits, planted};
 
 /// How often a waiter checks its condition without being woken. Reservations expire silently.
@@ -191,6 +191,13 @@ impl Locks {
     /// Whether a transaction holds locks, counting the releases of the batch under construction.
     pub(in crate::partition) fn any_held(&self) -> bool {
         self.table().weight > 0
+    }
+
+    /// Whether a transaction has locked a single key with this prefix, for reading or writing.
+    pub(in crate::partition) fn holds_key_with(&self, prefix: &[u8]) -> bool {
+        let (table, end) = (self.table(), behind(prefix));
+        let holds = |holder| table.prepared.get(holder).is_some_and(|it| !it.released);
+        range(&table.keys, prefix, end.as_deref()).flatten().any(|(holder, _)| holds(holder))
     }
 
     /// Whether no further transaction may prepare.

@@ -11,7 +11,7 @@ use crate::engine::{Family, View, keys};
 use crate::partition::prefetch::Stored;
 use crate::partition::readers::Readers;
 use crate::partition::replica::Replica;
-use crate::types::transaction::{Check, Part, within};
+use crate::types::transaction::{Access, Check, Part, within};
 use crate::types::{Bug, Consistency, GroupId, Result, Revision, planted};
 
 impl Checked for (Arc<dyn View>, GroupId) {
@@ -45,6 +45,9 @@ impl Replica {
         self.wait_for(part.accesses().flat_map(|read| self.locks.writers(read)).collect()).await?;
         self.expire_accessed(part.accesses()).await?;
         let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
+        if self.check_placed(part.accesses().filter_map(Access::key)).is_err() {
+            return Ok(false);
+        }
         // After the view, so that it has every deletion that the view has.
         let deleted = match planted(Bug::NoDeletionList) {
             true => Some(Vec::new()),

@@ -13,6 +13,7 @@ use super::history::{self, History};
 use super::subscriptions::Subscriptions;
 use crate::engine::{Batch, Family, View, keys};
 use crate::partition::records;
+use crate::types::key_groups::Colocation;
 use crate::types::level::{self, FeatureLevel};
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{GroupId, Kind, Outcome, Owner, Result, Revision};
@@ -247,6 +248,23 @@ impl Journal {
         }
         self.watched = shared.subscriptions.len() > 0;
         Ok(Outcome::Found(true))
+    }
+
+    /// Ends the subscriptions whose keys a rule moves, so that their watches and cursors report lost history.
+    pub(in crate::partition) fn unsubscribe_affected(
+        &mut self,
+        rule: &Colocation,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let affected: Vec<Filter> = self
+            .feed
+            .lock()
+            .subscriptions
+            .filters()
+            .filter(|it| rule.affects(*it))
+            .map(|it| it.copied())
+            .collect();
+        self.unsubscribe(&Vec::from_iter(affected.iter().map(Filter::borrowed)), batch).map(drop)
     }
 
     /// Publishes the batch that has just been written.

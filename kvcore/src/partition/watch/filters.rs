@@ -9,12 +9,18 @@ pub(super) struct Filters {
     sorted: Vec<u16>,
     /// The lengths of the prefixes, ascending and without repetitions.
     lengths: Vec<usize>,
+    /// Whether their client predates key groups.
+    pub(super) of_old_client: bool,
 }
 
 impl Filters {
     pub(super) fn new(all: Vec<Filter>) -> Filters {
-        let mut filters =
-            Filters { sorted: Vec::with_capacity(all.len()), all, lengths: Vec::new() };
+        let mut filters = Filters {
+            sorted: Vec::with_capacity(all.len()),
+            all,
+            lengths: Vec::new(),
+            of_old_client: false,
+        };
         for (index, filter) in (0..=u16::MAX).zip(&filters.all) {
             if let Err(at) = filters.search(filter.borrowed()) {
                 filters.sorted.insert(at, index);

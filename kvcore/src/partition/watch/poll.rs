@@ -17,6 +17,7 @@ use crate::engine::{Family, Measure, keys};
 use crate::partition::replica::Replica;
 use crate::partition::{apply, records};
 use crate::types::coordination::Coordination;
+use crate::types::key_groups::Colocation;
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{Command, Error, Kind, Mutation, Outcome, Owner, Result, Revision, limits};
 
@@ -158,7 +159,10 @@ impl Replica {
     /// # Errors
     /// As [`write`](Replica::write).
     pub async fn limit_history(&self, journal_bytes: u64) -> Result<()> {
-        let Some(filter) = self.feed.lock().subscriptions.any() else { return Ok(()) };
+        let Some(filter) = self.feed.lock().subscriptions.filters().next().map(|it| it.copied())
+        else {
+            return Ok(());
+        };
         self.submit(Coordination::Subscribe { filter, journal_bytes })
             .await?
             .into_result()
@@ -209,11 +213,14 @@ impl Replica {
     pub async fn poll(
         &self,
         filters: Vec<Filter>,
+        of_old_client: bool,
         mut after: u64,
         bytes: usize,
         wait: Duration,
     ) -> Result<Polled> {
-        let (deadline, filters) = (Instant::now() + wait, Arc::new(Filters::new(filters)));
+        let mut filters = Filters::new(filters);
+        filters.of_old_client = of_old_client;
+        let (deadline, filters) = (Instant::now() + wait, Arc::new(filters));
         let (wake, mut woken) = oneshot::channel();
         let registered = loop {
             let (position, recent) = {
@@ -286,6 +293,13 @@ impl Replica {
         let (changes, position, floor, more) = self.sound(read.await)?;
         let incomplete = self.feed.lock().incomplete(filters, after, floor);
         Ok((Polled { changes, position, incomplete }, more))
+    }
+
+    /// Whether a client that predates key groups waits here for changes that a rule would affect.
+    pub fn has_old_watcher(&self, rule: &Colocation) -> bool {
+        let shared = self.feed.lock();
+        let old = shared.waiting.values().filter(|poll| poll.filters.of_old_client);
+        old.flat_map(|poll| &poll.filters.all).any(|filter| rule.affects(filter.borrowed()))
     }
 
     /// Answers the polls that wait here, so that their clients look for the leader.

@@ -122,11 +122,9 @@ impl Subscriptions {
         self.weight.total() >= limits::SUBSCRIPTION_BYTES || self.exceeds_share(owner, key)
     }
 
-    /// The filter of some subscription.
-    pub(super) fn any(&self) -> Option<Filter> {
-        let (exact, key) =
-            (!self.keys.is_empty(), self.keys.keys().chain(self.prefixes.keys()).next()?);
-        Some(Filter { exact, key: key.bytes() }.copied())
+    pub(super) fn filters(&self) -> impl Iterator<Item = Filter<&[u8]>> {
+        let keys = self.keys.keys().map(|key| Filter { exact: true, key: key.bytes() });
+        keys.chain(self.prefixes.keys().map(|key| Filter { exact: false, key: key.bytes() }))
     }
 
     pub(super) fn get_mut(&mut self, filter: Filter<&[u8]>) -> Option<&mut Subscription> {

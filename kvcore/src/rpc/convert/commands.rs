@@ -48,6 +48,7 @@ impl From<Command> for message::Execute {
             lowest_unanswered: command.lowest_unanswered,
             not_after_ms: command.not_after_ms,
             hops: 0,
+            rules: None,
             report_expiry: false,
             owner: command.owner.0,
             operation,

@@ -3,15 +3,18 @@
 //! - This file converts errors, identifiers, and request and reply bodies.
 //! - `commands` converts writes and their outcomes.
 //! - `coordination` converts TTLs, leases and watch filters.
+//! - `key_groups` converts rules.
 //! - `pages` packs and unpacks scan pages.
 
 mod commands;
 mod coordination;
+mod key_groups;
 mod pages;
 
 use bytes::Bytes;
 pub use commands::{checks, executed, part_of, reserve, validate};
 pub use coordination::{coordinate, expiries, expiries_to_wire, lease_call, millis};
+pub use key_groups::{rules, rules_to_wire};
 pub use pages::{detach, pack, unpack};
 
 use super::message::{self, reply, request};
@@ -66,6 +69,7 @@ bodies! {
     Plan -> Planned,
     ReadIndex -> ReadIndexed,
     Confirm -> Confirmed,
+    Colocate -> Colocated,
     Quiesce -> Quiesced,
     Check -> Checked,
     Upgrade -> Upgraded,

@@ -90,6 +90,7 @@ pub(crate) enum Audit<'a> {
     Manage(&'a message::manage::Action),
     Access(&'a message::ChangeAccess),
     Join(&'a message::Join),
+    Colocate(&'a message::Colocation),
     /// The partition.
     Restore(u32),
 }

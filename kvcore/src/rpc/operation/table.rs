@@ -15,8 +15,10 @@ use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::request::Body;
 use crate::rpc::message::write_expiry::Expiry::KeepOrTtlMs;
-use crate::rpc::message::{self, Execute, backup, lease_call, manage, restore};
-use crate::types::level::{ACCESS_CONTROL, COORDINATION, KEEP_TTL, RESTORE, SCALING, TRANSACTIONS};
+use crate::rpc::message::{self, Execute, backup, colocate, lease_call, manage, restore};
+use crate::types::level::{
+    ACCESS_CONTROL, COORDINATION, KEEP_TTL, KEY_GROUPS, RESTORE, SCALING, TRANSACTIONS,
+};
 use crate::types::{Consistency, limits};
 
 macro_rules! labels {
@@ -53,7 +55,7 @@ fn uncounted(text: &'static str) -> Name {
 #[inline(always)]
 #[rustfmt::skip]
 pub(crate) fn describe(request: &Body) -> Description<'_> {
-    use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User};
+    use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User, Write};
     use Route::{Here, Replica};
     let (name, permission, level, route, priority) = match request {
         Body::Execute(execute) => return describe_execute(execute),
@@ -98,6 +100,14 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
             let audit = it.action.as_ref().map_or(Audit::Text("unknown"), Audit::Manage);
             (admin(name), AdminAudited(audit), level, Here, Control)
         }
+        Body::Colocate(it) => match &it.subject {
+            Some(colocate::Subject::Rule(rule)) => {
+                (admin("colocate"), AdminAudited(Audit::Colocate(rule)), Some(Feature(KEY_GROUPS, "a key group")), Here, Control)
+            }
+            Some(colocate::Subject::Queue(queue)) => (admin("colocate"), Write(queue), Some(Feature(KEY_GROUPS, "a queue")), Here, Control),
+            // Routes have the rules too.
+            None => (counted(Label::Status), User, None, Here, Control),
+        },
         Body::Backup(it) => {
             use backup::Step::{Begin, Confirm, Keep, Pin, Read, Resolve};
             let (permission, level) = match it.step {
@@ -222,6 +232,9 @@ fn describe_step(step: &Step) -> Description<'_> {
         },
         Step::Subscribe(it) => {
             (counted(Label::Watch), Watch(it.filter.as_slice()), coordination("a watch"), Client, Ambiguous)
+        }
+        Step::Declare(_) | Step::Recall(_) => {
+            (uncounted("key_groups"), Node, Some(Feature(KEY_GROUPS, "a key group")), Client, Ambiguous)
         }
         Step::Poll(it) => (uncounted("poll"), Watch(&it.filters), coordination("a watch"), Poll, Safe),
     };

@@ -39,10 +39,15 @@ pub(super) async fn take(
     service: &KvService,
     backups: &PinnedViews,
     pause_ms: u32,
+    keeps_rules: bool,
     timeout: Duration,
 ) -> Result<BackupReply> {
     access::sync(&service.cluster).await?;
     let state = service.cluster.state();
+    if !keeps_rules && !state.key_groups.rules.is_empty() {
+        let message = "the cluster has key groups or queues, which this client would leave out of the backup; upgrade the client";
+        return Err(Error::new(Kind::InvalidArgument, message));
+    }
     // This also wakes quiescent groups, and keeps an unavailable partition from pausing the others.
     let partitions = Vec::from_iter(state.layout()?.leaves().map(|leaf| u32::from(leaf.0)));
     let holders: Vec<u64> = stream::iter(partitions.clone())
@@ -61,9 +66,13 @@ pub(super) async fn take(
     let taken = async {
         let revision = cut.take(pause_ms).await?;
         access::sync(&service.cluster).await?;
-        match service.cluster.state().policy == state.policy {
+        let after = service.cluster.state();
+        match after.policy == state.policy && after.key_groups.rules == state.key_groups.rules {
             true => Ok(revision),
-            false => Err(Error::new(Kind::Unavailable, "users or roles were changed meanwhile")),
+            false => Err(Error::new(
+                Kind::Unavailable,
+                "users, roles or key groups were changed meanwhile",
+            )),
         }
     };
     let revision = match taken.await {
@@ -86,6 +95,7 @@ pub(super) async fn take(
         salvaged: false,
         tls: service.options.tls.is_enabled() && !service.options.allow_plaintext,
         access: state.policy.changes(),
+        rules: state.key_groups.rules.clone(),
     };
     let header = serde_json::to_vec(&header).map_err(std::io::Error::from)?.into();
     Ok(BackupReply { cut: cut.id, header, holders, partitions, ..BackupReply::default() })
@@ -131,7 +141,7 @@ impl Cut<'_> {
             self.cluster,
             self.host,
             self.backups,
-            message::Backup { cut: self.id, node, step: Some(step) },
+            message::Backup { cut: self.id, node, step: Some(step), keeps_rules: true },
             self.timeout,
         )
     }

@@ -23,7 +23,9 @@ pub(super) async fn serve(
     timeout: Duration,
 ) -> Result<message::BackupReply> {
     match request.step {
-        Some(Step::Begin(pause_ms)) => cut::take(service, backups, pause_ms, timeout).await,
+        Some(Step::Begin(pause_ms)) => {
+            cut::take(service, backups, pause_ms, request.keeps_rules, timeout).await
+        }
         _ => views::send(&service.cluster, &service.host, backups, request, timeout).await,
     }
 }

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use super::leases;
 use crate::node::context::{ClusterView, Disk, KvService};
 use crate::node::host::Host;
-use crate::node::service::replica_checks::{RECORD, damaged, named};
+use crate::node::service::key_groups::{leaf, retries};
+use crate::node::service::replica_checks::{RECORD, check_absent, damaged, named};
 use crate::partition::{Expires, Polled, Replica, Subscribed};
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
@@ -68,6 +69,8 @@ pub(in crate::node::service) fn partition_of(
             check(convert::required(subscribe.filter.as_ref(), "filter")?)?;
             numbered(subscribe.partition)
         }
+        Step::Declare(step) => numbered(step.partition),
+        Step::Recall(recall) => numbered(recall.partition),
         Step::Poll(poll) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
             poll.filters.iter().try_for_each(check)?;
             numbered(poll.partition)
@@ -91,7 +94,7 @@ pub(in crate::node::service) async fn serve(
     };
     let result = match step {
         Step::Subscribe(request) => {
-            subscribe(
+            return subscribe(
                 &service.cluster,
                 &service.disk,
                 &service.options,
@@ -100,8 +103,13 @@ pub(in crate::node::service) async fn serve(
                 Owner(execute.owner),
             )
             .await
+            .map_err(|error| damaged(&service.cluster, &service.host, replica, error));
         }
-        Step::Poll(request) => poll(&service.host, replica, request, timeout).await,
+        Step::Declare(step) => leaf::serve(service, replica, step).await,
+        Step::Recall(recall) => retries::serve(replica, recall).await,
+        Step::Poll(request) => {
+            poll(&service.host, replica, request, execute.rules.is_none(), timeout).await
+        }
         Step::Lease(message::LeaseCall { lease, action: Some(action) })
             if !matches!(action, Action::GrantMs(_)) =>
         {
@@ -132,6 +140,7 @@ pub(in crate::node::service) async fn read_ttls(
     wanted: Consistency,
 ) -> Result<executed::Result> {
     let (moment, _) = replica.moment(&keys, wanted).await?;
+    check_absent(replica, &keys, wanted)?;
     let read = move || keys.iter().map(|key| moment.expiry(key)).collect::<Result<Vec<_>>>();
     let found = service.host.reads.lookups.read(read).await?;
     let named = found.iter().filter_map(|found| match found {
@@ -167,19 +176,44 @@ async fn subscribe(
     replica: &Replica,
     request: &message::Subscribe,
     owner: Owner,
-) -> Result<executed::Result> {
-    let filter = convert::required(request.filter.clone(), "filter")?.into();
+) -> Result<message::Executed> {
+    let filter: Filter = convert::required(request.filter.clone(), "filter")?.into();
+    let missing_rules = || {
+        let rules = replica.rules_for(filter.borrowed())?;
+        match request.rules {
+            known if !rules.affect_since(known.unwrap_or(0), filter.borrowed()) => Ok(None),
+            Some(_) => Ok(Some(message::Executed {
+                rules: convert::rules_to_wire(&rules),
+                ..cluster.executed(None)
+            })),
+            None => Err(Error::new(
+                Kind::Unsupported,
+                "the watch includes keys of a key group or queue; upgrade this client, or watch other keys",
+            )),
+        }
+    };
+    if let Some(answer) = missing_rules()? {
+        return Ok(answer);
+    }
     let Subscribed { position, revision, oldest } = replica
         .subscribe(&filter, owner, journal_bytes(cluster, options), || disk.space.admit(true))
         .await?;
-    let cluster = convert::cluster_bytes(Some(cluster.id));
-    Ok(executed::Result::Subscribed(message::Subscribed { position, revision, oldest, cluster }))
+    let subscribed = message::Subscribed {
+        position,
+        revision,
+        oldest,
+        cluster: convert::cluster_bytes(Some(cluster.id)),
+    };
+    // A rule that is declared after this check ends the subscription.
+    Ok(missing_rules()?
+        .unwrap_or_else(|| cluster.executed(Some(executed::Result::Subscribed(subscribed)))))
 }
 
 async fn poll(
     host: &Host,
     replica: &Replica,
     request: &mut message::Poll,
+    of_old_client: bool,
     timeout: Duration,
 ) -> Result<executed::Result> {
     // A leader that is cut off would report no changes while another one applies them.
@@ -195,7 +229,7 @@ async fn poll(
     let bytes = (request.bytes as usize).min(limits::PAGE_BYTES);
     let wait = Duration::from_millis(request.wait_ms.into()).min(timeout.mul_f32(0.9));
     let Polled { changes, position, incomplete } =
-        replica.poll(filters, request.after, bytes, wait).await?;
+        replica.poll(filters, of_old_client, request.after, bytes, wait).await?;
     let changes = changes.into_iter().map(|Journaled { position, revision, key, value }| {
         message::JournalChange { position, revision, key, value }
     });

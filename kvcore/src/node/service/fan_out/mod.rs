@@ -1,7 +1,7 @@
 //! Serves a request that names a partition that has split, from the leaves that have replaced it.
 //!
 //! Clients of older versions name only roots, and any client may name a former leaf. So only watches have to follow splits;
-//! for everything else, knowing the leaves saves a hop.
+//! for everything else, knowing the leaves saves a hop. Likewise for keys that a client names without knowing their group.
 //!
 //! - This file routes writes, and the requests between partitions.
 //! - `keys` reads keys of several leaves.
@@ -19,12 +19,13 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use super::kv;
 use super::transactions::participant;
 use crate::backup::Record;
-use crate::node::context::{ClusterView, KvService};
+use crate::node::context::KvService;
 use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::{self, executed, restore};
+use crate::rpc::operation::Route;
 use crate::types::expiry::LeaseId;
 use crate::types::{Error, Kind, Layout, PartitionId, Result, Room, Token};
 
@@ -38,6 +39,17 @@ struct Named<'a> {
     layout: &'a Layout,
     partition: PartitionId,
     timeout: Duration,
+}
+
+/// Whether a valid request cannot run at the partition that it names.
+pub(super) fn is_needed(layout: &Layout, partition: PartitionId, route: Route<'_>) -> bool {
+    let keys = match route {
+        _ if layout.rules.is_empty() => &[],
+        Route::Keys(many) => many.keys.as_slice(),
+        Route::Coordination(Step::ReadTtls(read)) => &read.keys,
+        _ => &[],
+    };
+    layout.has_split(partition) || !keys.iter().all(|key| layout.holds(partition, key))
 }
 
 /// Serves a valid request. The answer names the leaves, so that the caller can address them.
@@ -63,7 +75,7 @@ pub(super) async fn run(
     let result = match (leaf, execute.operation) {
         (Some(leaf), operation) => {
             let execute = message::Execute { operation, ..execute };
-            kv::at_leaf(service, leaf, execute, room, timeout).boxed().await?.result
+            kv::at_leaf(service, layout, leaf, execute, room, timeout).boxed().await?.result
         }
         (None, Some(operation)) => named.serve(operation, &room).await?,
         (None, None) => None,
@@ -73,15 +85,10 @@ pub(super) async fn run(
 }
 
 /// Turns a batch into a transaction if some of its keys belong to other leaves than the one that executes it.
-pub(super) fn commit_if_spread(
-    cluster: &ClusterView,
-    leaf: PartitionId,
-    execute: &mut message::Execute,
-) {
+pub(super) fn commit_if_spread(layout: &Layout, leaf: PartitionId, execute: &mut message::Execute) {
     if let Some(Operation::Batch(batch)) = &mut execute.operation
-        && batch.partition != u32::from(leaf.0)
-        && let state = cluster.state()
-        && !batch.changes.iter().all(|change| state.table.layout.holds(leaf, &change.key))
+        && (batch.partition != u32::from(leaf.0) || !layout.rules.is_empty())
+        && !batch.changes.iter().all(|change| layout.holds(leaf, &change.key))
     {
         let writes = std::mem::take(&mut batch.changes);
         execute.operation =
@@ -106,6 +113,7 @@ impl<'a> Named<'a> {
                     self.at_all(&|leaf| convert::coordinate(release(leaf))).await?;
                     executed::Result::Found(true)
                 }
+                Step::Declare(_) | Step::Recall(_) => return Err(Error::sealed()),
                 // A journal position is of one leaf.
                 Step::Subscribe(_) | Step::Poll(_) => return Ok(None),
                 _ => return Err(unexpected()),

@@ -19,8 +19,10 @@ use crate::node::service::replica_checks::admit_part;
 use crate::partition::{Attaching, Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
 use crate::types::command::Written;
-use crate::types::transaction::{AttemptId, LEASE_CHECK, Part, Priority, Step, Votes};
-use crate::types::{Command, Error, Kind, Mutation, Outcome, PartitionId, Result, Room, limits};
+use crate::types::transaction::{AttemptId, Check, LEASE_CHECK, Part, Priority, Step, Votes};
+use crate::types::{
+    Command, Error, Kind, Layout, Mutation, Outcome, PartitionId, Result, Room, limits,
+};
 
 /// Partitions that are asked at once.
 const AT_ONCE: usize = 64;
@@ -38,6 +40,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
 
 struct Coordinator<'a> {
     service: &'a KvService,
+    layout: &'a Layout,
     replica: &'a Replica,
     /// The client's command, with only the home partition's part.
     command: Command,
@@ -59,6 +62,7 @@ struct Coordinator<'a> {
 /// `Unavailable` if a partition could not prepare; `StorageFull`, `Overloaded`, `Timeout`. Refusals are outcomes.
 pub(super) async fn commit(
     service: &KvService,
+    layout: &Layout,
     replica: &Replica,
     mut command: Command,
     room: Room,
@@ -67,18 +71,16 @@ pub(super) async fn commit(
     let Mutation::Commit { part, priority, .. } = &mut command.mutation else {
         return Err(Error::internal("the command is not a commit"));
     };
-    let (begun, layout) = (Instant::now(), service.cluster.state().layout()?.clone());
-    if !layout.is_leaf(replica.partition()) {
-        return Err(Error::sealed());
-    }
-    let copies = part.range_weight() * usize::from(layout.count());
+    let begun = Instant::now();
+    let copies = part.range_weight(layout);
     limits::check_transaction_range_bytes(copies)?;
     room.grow(copies)?;
     let placement = part.writes.iter().map(|write| layout.leaf_of(write.key()));
-    let (placement, mut others) = (placement.collect(), part.split(&layout));
+    let (placement, mut others) = (placement.collect(), part.split(layout));
     *part = others.remove(&replica.partition()).unwrap_or_default();
     let mut coordinator = Coordinator {
         service,
+        layout,
         replica,
         held: Arc::new((room, admit_part(&service.disk, part)?)),
         priority: priority.unwrap_or_else(|| replica.new_priority()),
@@ -222,6 +224,10 @@ impl Coordinator<'_> {
             cleanup.writes.remove(&from);
         }
         if let Some((check, revision)) = failed.pop_first() {
+            if revision.is_none() {
+                // With outdated rules, a leaf was not told which keys its range may have.
+                self.replica.check_rules(&self.layout.rules)?;
+            }
             return Ok(Some(Votes::CheckFailed { check, revision }));
         }
         unavailable.map_or(Ok(()), Err)?;
@@ -239,7 +245,11 @@ impl Coordinator<'_> {
         let mut command = self.command.clone();
         if let Mutation::Commit { part, votes, .. } = &mut command.mutation {
             if matches!(with, Some(Votes::CheckFailed { .. })) {
-                *part = Part::default();
+                // The key is not evaluated. It keeps the failure out of the session if a new rule has changed the home.
+                *part = Part::new(
+                    part.writes.first().map(|it| Check::absent(it.key().clone())),
+                    Vec::new(),
+                );
             }
             *votes = with.map(Box::new);
         }

@@ -25,7 +25,8 @@ pub(in crate::node::service) fn send(
     timeout: Duration,
 ) -> BoxFuture<'_, Result<message::Executed>> {
     async move {
-        let execute = message::Execute { operation: Some(operation), ..Default::default() };
+        let rules = Some(service.cluster.state().key_groups.rules.version());
+        let execute = message::Execute { operation: Some(operation), rules, ..Default::default() };
         // The request that caused this one counts it, and its answer, in the node's budget.
         let run = kv::run(service, execute, Budget::new(usize::MAX).take(0)?, timeout);
         tokio::time::timeout(timeout, run).await.unwrap_or_else(|_| {

@@ -7,11 +7,12 @@ use crate::node::context::KvService;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
-use crate::types::{Command, Owner, Result, Room};
+use crate::types::{Command, Layout, Owner, Result, Room};
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::node::service) async fn transact(
     service: &KvService,
+    layout: &Layout,
     replica: &Replica,
     execute: message::Execute,
     room: Room,
@@ -33,7 +34,8 @@ pub(in crate::node::service) async fn transact(
         _ => {
             let mut command = Command::try_from(execute)?;
             command.mutation = command.mutation.detached();
-            let outcome = coordinator::commit(service, replica, command, room, timeout).await?;
+            let outcome =
+                coordinator::commit(service, layout, replica, command, room, timeout).await?;
             return convert::executed(outcome, service.cluster.state().epoch());
         }
     };

@@ -1,0 +1,70 @@
+//! Declares and lists the rules for key groups.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::operations::Client;
+use crate::rpc::convert;
+use crate::rpc::message::{self, colocate::Subject};
+use crate::types::Result;
+use crate::types::key_groups::{Colocation, Rules};
+
+impl Client {
+    /// Declares a rule, unless it exists.
+    ///
+    /// # Errors
+    /// `InvalidArgument` with the cause; `Unsupported` below feature level 9; as [`ask`](Client::ask).
+    pub async fn colocate(&self, prefix: Bytes, segments: u32, timeout: Duration) -> Result<()> {
+        let rule = Colocation { prefix, segments };
+        rule.validate()?;
+        // Repeating a rule needs no permission, so that a program can do it whenever it starts.
+        let known = self.layout(timeout).await?.rules.contains(&rule);
+        if known {
+            Ok(())
+        } else {
+            self.exchange_rules(Some(Subject::Rule((&rule).into())), timeout).await.map(drop)
+        }
+    }
+
+    /// The rules that users have declared, oldest first.
+    ///
+    /// # Errors
+    /// As [`ask`](Client::ask).
+    pub async fn colocations(&self, timeout: Duration) -> Result<Vec<Colocation>> {
+        let mut all = Vec::from(self.exchange_rules(None, timeout).await?);
+        all.retain(|rule| *rule != Colocation::QUEUES);
+        Ok(all)
+    }
+
+    /// Declares the rule for all queues, on behalf of the one with this key prefix.
+    pub(super) async fn declare_queues(&self, queue: Bytes, timeout: Duration) -> Result<()> {
+        if !self.layout(timeout).await?.rules.contains(&Colocation::QUEUES) {
+            Box::pin(self.exchange_rules(Some(Subject::Queue(queue)), timeout)).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the cluster the rules of a backup. Another rule could merge keys with equal revisions into one partition.
+    pub(super) async fn restore_rules(&self, rules: &Rules, timeout: Duration) -> Result<()> {
+        if let Some(other) =
+            self.layout(timeout).await?.rules.all().iter().find(|it| !rules.contains(it))
+        {
+            return Err(other.invalid("the cluster has a key group that the backup lacks; restore into a new cluster, and keep clients away until it is restored"));
+        }
+        for rule in rules.all() {
+            match *rule == Colocation::QUEUES {
+                true => self.declare_queues(rule.prefix.clone(), timeout).await?,
+                false => self.colocate(rule.prefix.clone(), rule.segments, timeout).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn exchange_rules(&self, subject: Option<Subject>, timeout: Duration) -> Result<Rules> {
+        let answer: message::Colocated =
+            self.ask(message::Colocate { subject }.into(), timeout).await?.try_into()?;
+        self.layout.learn_rules(&answer.rules);
+        Ok(convert::rules(&answer.rules))
+    }
+}

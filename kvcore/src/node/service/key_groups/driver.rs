@@ -1,0 +1,79 @@
+//! Takes the declaration in the metadata through its stages. Any metadata leader can continue it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::leaf;
+use crate::metadata::Change;
+use crate::node::context::KvService;
+use crate::rpc::message::declare;
+use crate::types::key_groups::{Counters, Declaration, Stage};
+use crate::types::{Layout, Outcome, Result};
+
+/// The timeout of each request, and how long fencing is retried before the declaration is cancelled.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub(in crate::node) async fn run(service: &KvService) {
+    let mut states = service.cluster.metadata.watch();
+    while states
+        .wait_for(|it| it.key_groups.declaration.is_some() && it.scale.splits.is_empty())
+        .await
+        .is_ok()
+    {
+        let state = service.cluster.state();
+        if let Some(declaration) = &state.key_groups.declaration
+            && state.scale.splits.is_empty()
+            && service.cluster.metadata.group().leads()
+        {
+            match advance(service, &state.table.layout, declaration).await {
+                Ok(()) => continue,
+                Err(error) => tracing::debug!(%error, "a step in declaring a key group failed"),
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+async fn advance(service: &KvService, layout: &Layout, declaration: &Declaration) -> Result<()> {
+    let (step, timeout) = (
+        declare::Step::Stage(leaf::encode(declaration)?),
+        service.cluster.timers.for_network(TIMEOUT),
+    );
+    let next = match declaration.stage {
+        Stage::Fence => {
+            Some(fence(service, layout, step, timeout).await.map_or(Stage::Cancel, Stage::Activate))
+        }
+        Stage::Cancel | Stage::Activate(_) => {
+            leaf::at_all(service, layout, step, timeout).await.map(|_| None)?
+        }
+    };
+    service
+        .cluster
+        .decide(&Change::AdvanceDeclaration { id: declaration.id, next }, timeout)
+        .await
+        .map(drop)
+}
+
+/// The highest counters of all leaves, unless one could not be fenced.
+async fn fence(
+    service: &KvService,
+    layout: &Layout,
+    step: declare::Step,
+    timeout: Duration,
+) -> Option<Counters> {
+    let give_up = Instant::now() + timeout;
+    let outcomes = loop {
+        match leaf::at_all(service, layout, step.clone(), timeout).await {
+            Err(error) if error.kind().retryable() && Instant::now() < give_up => {
+                tokio::time::sleep(PAUSE).await
+            }
+            outcomes => break outcomes.ok()?,
+        }
+    };
+    outcomes.into_iter().try_fold(Counters::default(), |highest, outcome| match outcome {
+        Outcome::Fenced(counters) => Some(highest.max(counters)),
+        _ => None,
+    })
+}

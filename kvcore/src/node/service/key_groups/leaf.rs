@@ -1,0 +1,93 @@
+//! The steps of a declaration at the leaves: both the sending and the serving side.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::node::context::KvService;
+use crate::node::service::transactions::participant;
+use crate::partition::{Replica, Span};
+use crate::rpc::convert;
+use crate::rpc::message::{self, coordinate::Step, declare, executed};
+use crate::types::coordination::Coordination;
+use crate::types::key_groups::Colocation;
+use crate::types::transaction::behind;
+use crate::types::{Consistency, Error, Kind, Layout, Outcome, Result};
+
+/// Leaves that are asked at once.
+const AT_ONCE: usize = 64;
+
+pub(super) fn encode(value: &impl Serialize) -> Result<Bytes> {
+    postcard::to_stdvec(value).map(Bytes::from).map_err(malformed)
+}
+
+fn malformed(error: postcard::Error) -> Error {
+    Error::new(Kind::InvalidArgument, "a step for key groups is malformed").because(error)
+}
+
+pub(super) async fn ask<T: DeserializeOwned>(
+    service: &KvService,
+    step: Step,
+    timeout: Duration,
+) -> Result<T> {
+    match participant::send(service, convert::coordinate(step), timeout).await?.result {
+        Some(executed::Result::Participated(answer)) => {
+            postcard::from_bytes(&answer).map_err(malformed)
+        }
+        _ => Err(Error::internal("unexpected reply type for the request")),
+    }
+}
+
+/// Runs a step at every leaf, also after one has failed, so that an unavailable leaf keeps no other fenced.
+pub(super) async fn at_all(
+    service: &KvService,
+    layout: &Layout,
+    step: declare::Step,
+    timeout: Duration,
+) -> Result<Vec<Outcome>> {
+    let requests = layout
+        .leaves()
+        .map(|leaf| message::Declare { partition: leaf.0.into(), step: Some(step.clone()) });
+    let sent = stream::iter(Vec::from_iter(requests))
+        .map(|request| ask(service, Step::Declare(request), timeout));
+    sent.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await.into_iter().collect()
+}
+
+/// Serves a step, as the leader.
+pub(in crate::node::service) async fn serve(
+    service: &KvService,
+    replica: &Arc<Replica>,
+    request: &message::Declare,
+) -> Result<executed::Result> {
+    let outcome = match convert::required(request.step.as_ref(), "step")? {
+        declare::Step::Probe(rule) => probe(service, replica, rule.into()).await?,
+        declare::Step::Stage(stage) => {
+            let declaration = postcard::from_bytes(stage).map_err(malformed)?;
+            match replica.submit(Coordination::Declare(declaration)).await? {
+                Outcome::Contended => return Err(Error::locked()),
+                outcome => outcome,
+            }
+        }
+    };
+    encode(&outcome).map(executed::Result::Participated)
+}
+
+async fn probe(service: &KvService, replica: &Arc<Replica>, rule: Colocation) -> Result<Outcome> {
+    let (start, end) = (rule.prefix.clone(), behind(&rule.prefix));
+    let span = Span { start, end, reverse: false, largest: 0, pairs: 1, bytes: 0 };
+    let (moment, _) = replica.moment_for_page(&span, Consistency::Linearizable).await?;
+    if !service.host.reads.scans.read(move || moment.page(&span)).await?.0.is_empty() {
+        return Err(rule.invalid(match rule == Colocation::QUEUES {
+            true => "queues need this prefix, and it has keys already; move or delete them, as docs/queues.md describes",
+            false => "the prefix has keys already; declare a new prefix and copy them there, as docs/keys.md describes",
+        }));
+    }
+    if replica.has_old_watcher(&rule) {
+        return Err(rule.invalid("a client of an older version watches keys with this prefix, and cannot follow key groups or queues; upgrade it, or close its watch"));
+    }
+    Ok(Outcome::Found(true))
+}

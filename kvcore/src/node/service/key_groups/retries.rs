@@ -1,0 +1,56 @@
+//! Keeps retries exactly-once across a declaration, which routes a key to a leaf that lacks the first answer.
+//!
+//! A batch needs none of this: it names its partition, and runs there even if its keys are elsewhere.
+
+use std::time::Duration;
+
+use super::leaf;
+use crate::node::context::KvService;
+use crate::partition::Replica;
+use crate::rpc::convert;
+use crate::rpc::message::{self, coordinate::Step, executed};
+use crate::rpc::operation::{Route, describe_execute};
+use crate::types::{Outcome, PartitionId, Result, SessionId, Token};
+
+/// The answer of the leaf that a command was routed to before its key had a rule, if there is one.
+pub(in crate::node::service) async fn earlier_answer(
+    service: &KvService,
+    leaf: PartitionId,
+    execute: &message::Execute,
+    timeout: Duration,
+) -> Result<Option<message::Executed>> {
+    let message::Execute { session, sequence, not_after_ms, .. } = *execute;
+    let state = service.cluster.state();
+    let key =
+        routing_key(execute).filter(|key| state.key_groups.may_predate_rule(key, not_after_ms));
+    let former = key.map(|key| state.table.layout.leaf_at(Token::of(key)));
+    let Some(former) = former.filter(|former| *former != leaf) else { return Ok(None) };
+    let recall = message::Recall { partition: former.0.into(), session, sequence, not_after_ms };
+    let answer: Option<Outcome> = leaf::ask(service, Step::Recall(recall), timeout).await?;
+    answer.map(|outcome| convert::executed(outcome, state.epoch())).transpose()
+}
+
+/// The key by which a command with a session is routed.
+fn routing_key(execute: &message::Execute) -> Option<&[u8]> {
+    match describe_execute(execute).route {
+        Route::Key(key) | Route::KeyValue(key, _) => Some(key),
+        Route::Home(commit) => Some(&commit.writes.first()?.key),
+        Route::Coordination(
+            Step::Acquire(message::Acquire { key, .. })
+            | Step::SetTtl(message::SetTtlRequest { key, .. })
+            | Step::Increment(message::IncrementKeepingTtl { key, .. }),
+        ) => Some(key),
+        _ => None,
+    }
+}
+
+/// Serves such a question, as the leader.
+pub(in crate::node::service) async fn serve(
+    replica: &Replica,
+    recall: &message::Recall,
+) -> Result<executed::Result> {
+    let answer = replica
+        .earlier_answer((SessionId(recall.session), recall.sequence), recall.not_after_ms)
+        .await?;
+    leaf::encode(&answer).map(executed::Result::Participated)
+}

@@ -1,0 +1,35 @@
+//! Builds the routing table that clients ask for.
+
+use super::join::members;
+use crate::node::context::ClusterView;
+use crate::node::host::Host;
+use crate::rpc::{convert, message};
+use crate::types::{PartitionId, Result, Token};
+
+pub(super) fn routes(cluster: &ClusterView, host: &Host) -> Result<message::Routes> {
+    let state = cluster.state();
+    let layout = state.layout()?;
+    let route = |partition: PartitionId| {
+        let placed = state.table.assignment(partition);
+        let leader = match host.replica(partition) {
+            Some(replica) => replica.group().leader().map(|(_, node)| node),
+            None => placed.and_then(|placed| placed.preferred),
+        };
+        let holders = placed.iter().flat_map(|placed| &placed.replicas).map(|it| it.node.0);
+        let (leader, holders) = (leader.map_or(0, |node| node.0), holders.collect());
+        message::Leaf { partition: partition.0.into(), leader, holders }
+    };
+    let roots = (0..layout.roots()).map(|root| route(layout.descend(PartitionId(root), Token(0))));
+    let (leaders, holders) =
+        roots.map(|it| (it.leader, message::Holders { nodes: it.holders })).unzip();
+    Ok(message::Routes {
+        epoch: state.epoch().0,
+        partitions: layout.roots().into(),
+        leaders,
+        members: members(cluster),
+        cluster: convert::cluster_bytes(Some(cluster.id)),
+        holders,
+        rules: convert::rules_to_wire(&layout.rules),
+        leaves: layout.leaves().filter(|leaf| leaf.0 >= layout.roots()).map(route).collect(),
+    })
+}
