@@ -39,6 +39,7 @@ pub use config::options::{CallOptions, ClientOptions, Prefer, ScanOptions};
 pub use config::settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
 pub use coordination::lease::{Lease, LeaseOptions};
 pub use coordination::lock::{Lock, LockOptions};
+pub use coordination::queue::Job;
 pub use coordination::watch::{Watch, WatchOptions};
 pub use execution::op::{Op, may_wait};
 pub use kv::scan::{Pair, Scan};
@@ -75,6 +76,7 @@ pub use crate::types::config::{
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
 pub use crate::types::key_groups::Colocation;
 pub use crate::types::limits;
+pub use crate::types::queue::{ClaimOptions, DeadJob, QueueStats};
 pub use crate::types::transaction::Check;
 pub use crate::types::{
     Change, ClusterId, Consistency, Error, Kind, Limits, NodeId, PartitionId, Result, Revision,

@@ -1,7 +1,7 @@
 //! The owner of a client's long-running tasks: those of watches, leases and locks.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -24,6 +24,8 @@ pub(super) struct Background {
     /// Whether a node has reported that a write removed an expiry.
     pub(super) removed_expiry: AtomicBool,
     pub(super) deletion_counts: DeletionCounts,
+    /// Orders the ids of jobs within a millisecond.
+    pub(super) jobs: AtomicU16,
     pub(super) hub: Hub,
     /// Each task that may have something to release holds a clone.
     releasing: Arc<()>,
@@ -37,6 +39,7 @@ impl Default for Background {
             tasks: Mutex::new(Some(JoinSet::new())),
             removed_expiry: AtomicBool::default(),
             deletion_counts: DeletionCounts::default(),
+            jobs: AtomicU16::default(),
             hub: Hub::default(),
             releasing: Arc::default(),
             closing: watch::Sender::new(false),

@@ -6,7 +6,7 @@
 //! - `routing` finds the node for a request, and `batching` combines concurrent requests.
 //! - `kv` has gets, scans and operations on many keys, and `key_groups` declares rules.
 //! - `transaction` collects reads and writes for one commit.
-//! - `coordination` has TTLs, leases and locks, and `recovery` backup and restore.
+//! - `coordination` has TTLs, leases, locks and queues, and `recovery` backup and restore.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
 //! - `misuse` warns about calls that are valid but usually a mistake.
 //!
@@ -29,6 +29,8 @@ mod watch;
 
 pub use batching::read_batcher::ReadResult;
 pub use batching::waiter::{Sending, Waiter};
+pub use coordination::claim::Job;
+pub use coordination::queue::Claim;
 pub use coordination::renewal::{Holder, Renewal};
 pub use kv::get::Found;
 pub use kv::multi_key::Grouping;

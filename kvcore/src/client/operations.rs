@@ -281,14 +281,14 @@ impl Client {
 
     /// The same for a change that may not be wanted as a whole any more when it is tried again: before each attempt
     /// `renew` makes it what it is to be.
-    pub(super) async fn settle_renewed(
+    pub(super) async fn settle_renewed<T: TryFrom<message::Executed, Error = Error>>(
         &self,
         partition: Option<PartitionId>,
         mutation: Mutation,
         blocked: WhenBlocked,
         timeout: Duration,
         mut renew: impl FnMut(&mut Mutation) + Send,
-    ) -> Result<Outcome> {
+    ) -> Result<T> {
         let deadline = Instant::now() + timeout.min(retry::LONGEST);
         let mut under_way = self.session.begin(partition, mutation, timeout);
         loop {
@@ -300,7 +300,7 @@ impl Client {
             };
             let executed =
                 self.attempt(partition, renewed, Freshness::default(), blocked, left).await;
-            let error = match executed.and_then(Outcome::try_from) {
+            let error = match executed.and_then(T::try_from) {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
             };

@@ -17,7 +17,7 @@ use super::sessions::{Sessions, Verdict, untimely};
 use super::split::{self, Tracker};
 use super::transactions::{self, Deletions, Locks};
 use super::watch::{Feed, Journal};
-use super::{expiry, key_groups};
+use super::{expiry, key_groups, queues};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
 use crate::types::{
@@ -55,6 +55,7 @@ pub(super) struct Partition {
     pub(super) deletions: Deletions,
     pub(super) expiry: expiry::apply::State,
     pub(super) journal: Journal,
+    pub(super) queues: queues::apply::State,
     pub(super) restore: Restore,
     pub(super) split: split::apply::Record,
     pub(super) tracker: Tracker,
@@ -112,6 +113,7 @@ impl Partition {
             deletions: Deletions::default(),
             expiry: expiry::apply::State::default(),
             journal: Journal::new(group, Feed::default()),
+            queues: Default::default(),
             restore: Restore::default(),
             split: Default::default(),
             tracker: Tracker::default(),
@@ -197,11 +199,11 @@ impl Partition {
             return Ok(refused);
         }
         match mutation {
-            Mutation::Put { key, value, .. } => Ok(self.put(key, value, batch)),
+            Mutation::Put { key, value, .. } => self.put(key, value, batch),
             Mutation::Delete { key, .. } => self.delete(key, batch),
             Mutation::Batch { changes } => {
                 let outcomes = changes.iter().map(|change| match change {
-                    Change::Put { key, value } => Ok(self.put(key, value, batch)),
+                    Change::Put { key, value } => self.put(key, value, batch),
                     Change::Delete { key } => self.delete(key, batch),
                 });
                 Ok(Outcome::Batch { outcomes: outcomes.collect::<Result<_>>()? })
@@ -214,10 +216,10 @@ impl Partition {
         }
     }
 
-    pub(super) fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Outcome {
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Result<Outcome> {
         self.header.revision += self.split.step();
-        self.store(key, value, self.header.revision, batch);
-        Outcome::Put { revision: self.header.revision }
+        self.store(key, value, self.header.revision, batch)?;
+        Ok(Outcome::Put { revision: self.header.revision })
     }
 
     pub(super) fn store(
@@ -226,10 +228,12 @@ impl Partition {
         value: &[u8],
         revision: Revision,
         batch: &mut Batch,
-    ) {
+    ) -> Result<()> {
+        self.index_job(key, Some(value), batch)?;
         let (group, written_by) = (keys::data_prefix(self.group), revision.to_le_bytes());
         batch.put_pieces(Family::Data, &[&group, key], &[&written_by, value]);
         self.journal.note(key, Some(value), revision);
+        Ok(())
     }
 
     /// Removes a key that exists.
@@ -239,6 +243,7 @@ impl Partition {
         revision: Revision,
         batch: &mut Batch,
     ) -> Result<()> {
+        self.index_job(key, None, batch)?;
         batch.delete(Family::Data, keys::data(self.group, key));
         self.deletions.push(key);
         self.journal.note(key, None, revision);
@@ -250,7 +255,7 @@ impl Partition {
             return Ok(Outcome::NotAnInteger);
         };
         let Some(value) = current.checked_add(by) else { return Ok(Outcome::Overflow) };
-        self.put(key, value.to_string().as_bytes(), batch);
+        self.put(key, value.to_string().as_bytes(), batch)?;
         Ok(Outcome::Incremented { value, revision: self.header.revision })
     }
 
@@ -359,6 +364,7 @@ impl Apply for Partition {
         self.locks.written();
         self.expiry.written();
         self.journal.written();
+        self.queues.written();
         if self.split.sealed {
             self.journal.feed.end_polls();
         }

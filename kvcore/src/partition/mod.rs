@@ -12,7 +12,7 @@
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
 //! - `backup` exports a pinned view, and restores keys. `split` seals the partition and builds its children.
-//! - `key_groups` holds the rules that place related keys together.
+//! - `key_groups` holds the rules that place related keys together. `queues` indexes jobs and serves claims.
 //! - `entry` and `records` encode log entries and stored records.
 //! - `verify` checks the data of a stopped node, and `fuzzing` exposes the decoders.
 //!
@@ -31,6 +31,7 @@ mod lease;
 mod log_time;
 mod prefetch;
 mod propose;
+mod queues;
 mod read_index;
 mod readers;
 mod records;

@@ -82,6 +82,7 @@ pub struct Replica {
     pub(super) sweeper: Sweeper,
     pub(super) waiters: Waiters,
     pub(super) feed: Feed,
+    pub(super) consumers: super::queues::waiting::Consumers,
     pub(super) key_groups: super::key_groups::Shared,
     /// Whether a restore is in progress.
     pub(super) restoring: Arc<AtomicBool>,
@@ -109,7 +110,8 @@ impl Replica {
         let deletions = apply.deletions.clone();
         deletions.skip(options.seam.entropy.next_u64());
         let (restoring, tracker) = (apply.restore.flag(), apply.tracker.clone());
-        let key_groups = apply.shared_key_groups.clone();
+        let (key_groups, consumers) =
+            (apply.shared_key_groups.clone(), apply.queues.consumers.clone());
         let stamper = Stamper::new(apply.expiry.applied.clone(), &options.seam, options.replica);
         let sweeper = Sweeper::new(&apply.expiry, stamper.clone(), options.expiry);
         let group = Group::start(GroupOptions {
@@ -143,6 +145,7 @@ impl Replica {
             sweeper,
             waiters: Waiters::default(),
             feed,
+            consumers,
             key_groups,
             restoring,
             tracker,

@@ -71,6 +71,18 @@ pub enum Coordination<B = Bytes> {
     },
     /// A stage in the declaration of a rule for key groups.
     Declare(Box<Declaration>),
+    /// Claims the first ready job of a queue that no transaction has locked. `Contended` if there is none.
+    Claim {
+        /// The prefix of the queue's keys.
+        queue: B,
+        /// The claim's TTL.
+        ttl: Duration,
+        /// The attempt after which the job is dead.
+        max_attempts: u32,
+        /// How long the leader may wait for a job. Not logged.
+        #[serde(skip)]
+        wait_ms: u32,
+    },
 }
 
 /// A step of a restore. Each can be repeated, and answers whether the partition still takes the backup's keys.
@@ -110,7 +122,9 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             Coordination::Acquire { key, .. } | Coordination::Increment { key, .. } => {
                 Some(Access::Write(key.as_ref()))
             }
-            Coordination::SetTtl { key, .. } => Some(Access::Read(key.as_ref())),
+            Coordination::SetTtl { key, .. } | Coordination::Claim { queue: key, .. } => {
+                Some(Access::Read(key.as_ref()))
+            }
             _ => None,
         }
     }
@@ -131,6 +145,7 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             | Coordination::Restore(..)
             | Coordination::Seal(_)
             | Coordination::CancelSplit(_) => 0,
+            Coordination::Claim { queue, .. } => bytes(queue),
             Coordination::Declare(declaration) => declaration.rule.prefix.len(),
             Coordination::Expire { keys, .. } => keys.iter().map(bytes).sum(),
             Coordination::Subscribe { filter, .. } => bytes(&filter.key),

@@ -246,7 +246,7 @@ pub(crate) fn check_ttl(ttl: Duration) -> Result<()> {
 pub(crate) fn check_renewed_ttl(ttl: Duration) -> Result<()> {
     check_ttl(ttl)?;
     if ttl < LEAST_RENEWED_TTL {
-        let message = "the ttl of a lease or lock must be at least 0.1 seconds";
+        let message = "the ttl of a lease, lock or claim must be at least 0.1 seconds";
         return Err(Error::new(Kind::InvalidArgument, message).with("seconds", ttl.as_secs_f64()));
     }
     Ok(())

@@ -51,6 +51,8 @@ pub enum Bug {
     UninheritedSessions,
     /// A partition still takes writes under a prefix that it has fenced for a key group.
     SkippedFence,
+    /// A job stays ready when it is claimed.
+    JobClaimedTwice,
     /// A node does not notice that its disk has stalled.
     IgnoredStall,
     /// Metadata voters are chosen without regard to zones.

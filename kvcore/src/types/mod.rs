@@ -5,6 +5,7 @@
 //! - [`command`], `outcome` and [`consistency`]: writes and read consistency levels.
 //! - [`transaction`]: checks, and the steps of two-phase commit.
 //! - [`expiry`], [`watch`] and [`coordination`]: TTLs, leases, fences, watch filters, and their commands.
+//! - [`queue`]: the keys and states of jobs.
 //! - [`error`]: the error type.
 //! - [`config`], [`limits`], [`budget`] and `level`: options, limits, memory quotas and feature
 //!   levels.
@@ -38,6 +39,7 @@ pub mod limits;
 pub(crate) mod log_limit;
 pub(crate) mod os;
 mod outcome;
+pub mod queue;
 pub(crate) mod rate_limit;
 pub mod share;
 pub mod token;

@@ -8,6 +8,7 @@ use super::error::{Error, Kind};
 use super::expiry::lease_ended;
 use super::ids::{PartitionId, Revision};
 use super::key_groups::Counters;
+use super::queue::JobId;
 use super::transaction::{AttemptId, LEASE_CHECK};
 
 /// What applying one command came to. Errors are outcomes as well: they are remembered with the
@@ -89,6 +90,8 @@ pub enum Outcome {
     Sealed,
     /// The prefix of a declaration is empty and fenced.
     Fenced(Counters),
+    /// The job was claimed, and its state has this revision.
+    Claimed(JobId, Revision),
 }
 
 /// The result of one write of a batch or transaction. Unlike [`Outcome`] it cannot nest, so corrupt bytes cannot

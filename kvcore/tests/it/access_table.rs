@@ -124,6 +124,8 @@ const MESSAGES: &[(&str, &str, Needs)] = &[
     ("execute", r#"{"restore": {"begin": 1}}"#, Admin),
     ("execute", r#"{"coordinate": {"declare": {}}}"#, Node),
     ("execute", r#"{"coordinate": {"recall": {}}}"#, Node),
+    ("execute", r#"{"coordinate": {"claim": {"queue": "a2V5"}}}"#, ReadWrite),
+    ("execute", r#"{"coordinate": {"inspect_queue": {"queue": "a2V5"}}}"#, Read),
     ("colocate", "{}", User),
     ("colocate", r#"{"rule": {}}"#, Admin),
     ("colocate", r#"{"queue": "a2V5"}"#, Write),

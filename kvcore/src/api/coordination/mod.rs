@@ -1,7 +1,7 @@
-//! TTLs, leases, locks and watches.
+//! TTLs, leases, locks, queues and watches.
 //!
 //! - `expiry` writes with TTLs, leases and fences.
-//! - `lease`, `lock` and `watch` are the long-lived handles.
+//! - `lease`, `lock`, `queue` and `watch` have the long-lived handles.
 //! - `handle` is the state that those have in common.
 //! - `holder_record` says who holds a lock.
 
@@ -10,4 +10,5 @@ mod handle;
 mod holder_record;
 pub(super) mod lease;
 pub(super) mod lock;
+pub(super) mod queue;
 pub(super) mod watch;

@@ -19,8 +19,8 @@ use crate::types::{Change, Consistency, Error, Kind, Result};
 /// an attempt that saw such reads does not commit. Cheap to clone and usable from any thread. Dropping it commits nothing.
 #[derive(Clone)]
 pub struct Transaction {
-    client: Client,
-    attempt: client::Transaction,
+    pub(in crate::api) client: Client,
+    pub(in crate::api) attempt: client::Transaction,
 }
 
 impl Client {

@@ -1,10 +1,13 @@
-//! TTLs, leases and locks.
+//! TTLs, leases, locks and queues.
 //!
 //! - `expiry` writes with TTLs, leases and fences.
 //! - `lease` grants leases, and `lock` acquires locks.
-//! - `renewal` keeps both alive.
+//! - `queue` adds, ends and lists jobs, and `claim` claims them.
+//! - `renewal` keeps leases, locks and claims alive.
 
+pub(super) mod claim;
 mod expiry;
 mod lease;
 mod lock;
+pub(super) mod queue;
 pub(super) mod renewal;

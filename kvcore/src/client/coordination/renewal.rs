@@ -1,4 +1,4 @@
-//! Renews a lease or a lock in the background, and tells its holder when it may be lost.
+//! Renews a lease, a lock or the claim of a job in the background, and tells its holder when it may be lost.
 //!
 //! The holder counts each TTL from before it sent the request, so its deadline comes before the cluster's. A lock is given
 //! up once that deadline has passed. A lease is renewed for as long as the cluster has it, so that its keys survive a
@@ -12,6 +12,7 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::queue::{Claim, claim_lost};
 use crate::client::misuse::Misuse;
 use crate::client::operations::Client;
 use crate::types::expiry::{Fence, LeaseId};
@@ -32,6 +33,7 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 pub(in crate::client) enum Renewed {
     Lease(LeaseId),
     Lock(Fence),
+    Job(Claim),
 }
 
 /// Who renews it.
@@ -124,6 +126,7 @@ impl Shared {
     async fn renew_once(&self, timeout: Duration) -> Result<bool> {
         let sent = self.client.seam.clock.monotonic();
         let renewed = match &self.what {
+            Renewed::Job(claim) => self.client.renew_claim(claim, self.ttl, timeout).await,
             Renewed::Lease(lease) => self.client.renew_lease(*lease, timeout).await.map(drop),
             Renewed::Lock(Fence { key, token }) => self
                 .client
@@ -160,7 +163,7 @@ impl Shared {
         if *self.lost.borrow() { Duration::ZERO } else { remaining }
     }
 
-    /// Renews until it is gone, or is a lock that may be lost.
+    /// Renews until it is gone, or is a lock or claim that may be lost.
     async fn renew(&self) {
         loop {
             while let Some(left) =
@@ -168,7 +171,7 @@ impl Shared {
             {
                 tokio::time::sleep(left.min(LONGEST_SLEEP)).await;
             }
-            if self.is_lock() && self.remaining().is_zero() {
+            if !matches!(self.what, Renewed::Lease(_)) && self.remaining().is_zero() {
                 return;
             }
             let timeout = TIMEOUT.min(self.ttl / 2);
@@ -186,6 +189,9 @@ impl Shared {
 
     async fn release(&self, timeout: Duration) -> Result<bool> {
         match &self.what {
+            Renewed::Job(claim) => {
+                self.client.retry_job(claim, Duration::ZERO, timeout).await.map(|()| true)
+            }
             Renewed::Lease(lease) => self.client.revoke_lease(*lease, timeout).await.map(|()| true),
             Renewed::Lock(Fence { key, token }) => {
                 match self.client.delete(key.clone(), Some(*token), timeout).await {
@@ -259,6 +265,7 @@ impl Holder {
                 return Ok(());
             }
             let error = match &shared.what {
+                Renewed::Job(_) => claim_lost(),
                 Renewed::Lock(fence) => {
                     let message = "the lock was released, deleted or not renewed within its TTL; acquire it again";
                     Error::new(Kind::Conflict, message).with("lock", fence.key.escape_ascii())
@@ -303,10 +310,16 @@ impl Holder {
         }
     }
 
-    /// Stops renewing without releasing, for a caller that renews itself. Returns how long it is certainly still held.
-    pub fn detach(self) -> Duration {
+    /// Stops renewing without releasing, for a caller that renews or has ended it. Returns how long it is certainly still held.
+    pub fn detach(&self) -> Duration {
         let remaining = self.shared.remaining();
         self.shared.stage.send_replace(Stage::Ended);
+        self.shared.lost.send_replace(true);
         remaining
+    }
+
+    /// Whether nothing is left to release.
+    pub fn has_ended(&self) -> bool {
+        *self.shared.stage.borrow() == Stage::Ended
     }
 }

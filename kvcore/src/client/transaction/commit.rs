@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::client::coordination::queue::claim_lost;
 use crate::client::operations::{Attempt, Client, unexpected};
 use crate::client::retry::{LONGEST, WhenBlocked};
 use crate::types::expiry::Fence;
+use crate::types::queue::JobId;
 use crate::types::transaction::{Check, Part, Priority};
 use crate::types::{Bug, Error, Freshness, Kind, Mutation, Outcome, Result, planted};
 
@@ -149,6 +151,7 @@ pub(in crate::client) async fn fenced<T, F: Future<Output = Result<T>>>(
         .extend((own as u32..).zip(checked.map(|it| Check::revision(it.key.clone(), it.token))));
     commit(part).await.map_err(|error| {
         match error.failed_check().and_then(|index| fences.get(index.checked_sub(own)?)) {
+            Some(fence) if JobId::of_state_key(&fence.key).is_some() => claim_lost(),
             Some(Fence { key, token }) => Error::new(
                 Kind::Conflict,
                 "the lock was lost or released, so nothing was written; acquire it again",

@@ -3,6 +3,7 @@
 //! - `buffer` collects the reads and writes of one attempt.
 //! - `commit` sends them as one request.
 //! - `validate` checks the reads of an attempt that writes nothing.
+//! - `jobs` enqueues and acknowledges.
 //! - `loops` ends a function that loops on inconsistent reads.
 //!
 //! An attempt takes no locks, so a client that dies leaves none. After a conflict it reserves its keys at their leaders,
@@ -11,6 +12,7 @@
 mod buffer;
 pub(super) mod commit;
 mod increment;
+mod jobs;
 mod loops;
 pub(super) mod validate;
 
@@ -70,6 +72,7 @@ struct State {
     buffer: Buffer,
     calls: loops::Calls,
     fences: Vec<Fence>,
+    jobs: jobs::Jobs,
     /// A write that was refused. The others must not commit without it.
     refused: Option<Error>,
 }
@@ -285,7 +288,7 @@ impl Transaction {
     ) -> impl Future<Output = Result<Option<Transaction>>> + use<> {
         let (state, mut this) = (self.state.lock().take(), self.clone());
         async move {
-            let State { buffer, calls, fences, refused } = state.ok_or_else(ended)?;
+            let State { buffer, calls, fences, jobs, refused } = state.ok_or_else(ended)?;
             let (part, took) = (buffer.part(), this.begun.elapsed());
             let finished = match (calls.conflict, refused) {
                 (Some(conflict), _) => Err(conflict),
@@ -293,7 +296,9 @@ impl Transaction {
                     this.validate(&buffer, &part).await.and(Err(refused))
                 }
                 _ if commit && !(part.writes.is_empty() && fences.is_empty()) => {
-                    match fenced(part.clone(), &fences, |part| this.commit(part)).await {
+                    match fenced(part.clone(), &fences, |part| this.commit_with_jobs(part, &jobs))
+                        .await
+                    {
                         Err(error) if is_refusal(&error) => {
                             this.validate(&buffer, &part).await.and(Err(error))
                         }

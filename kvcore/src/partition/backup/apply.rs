@@ -93,7 +93,7 @@ impl Partition {
     }
 
     fn import(&mut self, record: &Record<'_>, batch: &mut Batch) -> Result<()> {
-        self.store(record.key, record.value, record.revision, batch);
+        self.store(record.key, record.value, record.revision, batch)?;
         match record.ttl_ms {
             0 => Ok(()),
             ttl_ms => self.set_ttl(

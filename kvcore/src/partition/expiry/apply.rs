@@ -124,7 +124,7 @@ impl Partition {
             Coordination::Acquire { key, value, ttl, .. } => {
                 match self.stored(key, batch)?.revision {
                     0 => {
-                        let outcome = self.put(key, value, batch);
+                        let outcome = self.put(key, value, batch)?;
                         self.set_ttl(key, self.header.revision, Some(ttl), batch)?;
                         Ok(outcome)
                     }
@@ -157,6 +157,9 @@ impl Partition {
             Coordination::Unsubscribe(ref filters) => self.journal.unsubscribe(filters, batch),
             Coordination::Restore(backup, ref step) => self.restore(backup, step, batch),
             Coordination::Declare(ref declaration) => self.declare(declaration, batch),
+            Coordination::Claim { queue, ttl, max_attempts, .. } => {
+                self.claim(queue, ttl, max_attempts, batch)
+            }
             Coordination::Seal(split) => self.decide_split(split, true, batch),
             Coordination::CancelSplit(split) => self.decide_split(split, false, batch),
         }
@@ -255,7 +258,10 @@ impl Partition {
             skipped |= due.is_empty();
             let current = self.stored(key, batch)?.revision;
             if due.iter().any(|(revision, _)| *revision == current) {
-                self.delete(key, batch)?;
+                match self.job_after_expiry(key, batch)? {
+                    Some(state) => self.put(key, &state, batch)?,
+                    None => self.delete(key, batch)?,
+                };
                 deleted += 1;
             }
         }

@@ -224,7 +224,7 @@ impl Partition {
     ) -> Result<()> {
         for (write, revision) in writes.iter().zip(revisions(first_revision, self.split.step())) {
             match write {
-                Change::Put { key, value } => self.store(key, value, revision, batch),
+                Change::Put { key, value } => self.store(key, value, revision, batch)?,
                 // Deleting an absent key is no change for a watch.
                 Change::Delete { key }
                     if self.journal.watches(key) && self.stored(key, batch)?.revision == 0 => {}

@@ -47,6 +47,9 @@ pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
         Coordination::Increment { key, by, ttl } => {
             Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms: ttl.map(millis) })
         }
+        Coordination::Claim { queue, ttl, max_attempts, wait_ms } => {
+            Step::Claim(message::ClaimJob { queue, ttl_ms: millis(ttl), max_attempts, wait_ms })
+        }
         _ => return None,
     }))
 }
@@ -72,6 +75,14 @@ pub(super) fn from_wire(coordinate: message::Coordinate) -> Result<Coordination>
         }
         Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms }) => {
             Coordination::Increment { key: copy(&key), by, ttl: ttl_ms.map(duration) }
+        }
+        Step::Claim(message::ClaimJob { queue, ttl_ms, max_attempts, wait_ms }) => {
+            Coordination::Claim {
+                queue: copy(&queue),
+                ttl: duration(ttl_ms),
+                max_attempts,
+                wait_ms,
+            }
         }
         _ => return Err(Error::new(Kind::InvalidArgument, "the step is not a command")),
     })

@@ -40,7 +40,7 @@ labels! {
     Get = "get", Put = "put", Batch = "batch", Delete = "delete", GetMany = "get_many",
     Scan = "scan", Commit = "commit", Increment = "increment", Count = "count", Reserve = "reserve",
     Validate = "validate", Watch = "watch", Ttl = "ttl", SetTtl = "set_ttl", Lease = "lease", Lock = "lock",
-    Routes = "routes", Status = "status", Admin = "admin",
+    Claim = "claim", QueueStats = "queue_stats", Routes = "routes", Status = "status", Admin = "admin",
 }
 
 fn admin(text: &'static str) -> Name {
@@ -232,6 +232,13 @@ fn describe_step(step: &Step) -> Description<'_> {
         },
         Step::Subscribe(it) => {
             (counted(Label::Watch), Watch(it.filter.as_slice()), coordination("a watch"), Client, Ambiguous)
+        }
+        // A grant that covers the queue's prefix covers all its keys.
+        Step::Claim(it) => {
+            (counted(Label::Claim), ReadWrite(&it.queue), Some(Feature(KEY_GROUPS, "a queue")), Waiting, Ambiguous)
+        }
+        Step::InspectQueue(it) => {
+            (counted(Label::QueueStats), Read(from_ref(&it.queue), &[]), Some(Feature(KEY_GROUPS, "a queue")), Client, Safe)
         }
         Step::Declare(_) | Step::Recall(_) => {
             (uncounted("key_groups"), Node, Some(Feature(KEY_GROUPS, "a key group")), Client, Ambiguous)

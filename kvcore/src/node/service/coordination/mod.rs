@@ -7,6 +7,7 @@
 
 mod gateway;
 pub(super) mod leases;
+mod queues;
 mod requests;
 pub(crate) mod sweeper;
 

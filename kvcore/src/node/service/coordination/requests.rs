@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::leases;
+use super::{leases, queues};
 use crate::node::context::{ClusterView, Disk, KvService};
 use crate::node::host::Host;
 use crate::node::service::key_groups::{leaf, retries};
@@ -20,6 +20,7 @@ use crate::rpc::message::{self, execute, executed};
 use crate::rpc::operation::weight;
 use crate::types::config::NodeOptions;
 use crate::types::expiry::{LeaseId, Ttl, check_renewed_ttl, check_ttl};
+use crate::types::queue::check_queue_prefix;
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{
     Command, Consistency, Error, Kind, Layout, Limits, Owner, PartitionId, Result, Room, limits,
@@ -69,6 +70,11 @@ pub(in crate::node::service) fn partition_of(
             check(convert::required(subscribe.filter.as_ref(), "filter")?)?;
             numbered(subscribe.partition)
         }
+        Step::Claim(claim) => {
+            check_renewed_ttl(Duration::from_millis(claim.ttl_ms))?;
+            check_queue_prefix(&claim.queue).and_then(|()| of(&claim.queue))
+        }
+        Step::InspectQueue(it) => check_queue_prefix(&it.queue).and_then(|()| of(&it.queue)),
         Step::Declare(step) => numbered(step.partition),
         Step::Recall(recall) => numbered(recall.partition),
         Step::Poll(poll) if (1..=limits::POLL_FILTERS).contains(&poll.filters.len()) => {
@@ -105,6 +111,14 @@ pub(in crate::node::service) async fn serve(
             .await
             .map_err(|error| damaged(&service.cluster, &service.host, replica, error));
         }
+        Step::Claim(_) => {
+            let claimed = queues::claim(&service.disk, replica, execute.try_into()?, room, timeout);
+            let Some(claimed) = claimed.await.transpose() else {
+                return Ok(service.cluster.executed(None));
+            };
+            claimed
+        }
+        Step::InspectQueue(request) => queues::inspect(&service.host, replica, request).await,
         Step::Declare(step) => leaf::serve(service, replica, step).await,
         Step::Recall(recall) => retries::serve(replica, recall).await,
         Step::Poll(request) => {

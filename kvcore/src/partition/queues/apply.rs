@@ -1,0 +1,228 @@
+//! Indexes the states of jobs, and applies claims.
+//!
+//! Invariant: the index follows every put and delete of a state key, whoever makes it. Ready and dead jobs are in doubly
+//! linked lists, so every step is a few point reads, and none passes over deleted keys.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::waiting::Consumers;
+use crate::engine::{Batch, Family, keys};
+use crate::partition::apply::Partition;
+use crate::partition::records;
+use crate::types::command::integer;
+use crate::types::queue::{JobId, JobState, Phase};
+use crate::types::transaction::Access;
+use crate::types::{Bug, Outcome, Result, planted};
+
+/// A claim gives up after so many jobs that transactions have locked.
+const LOCKED_JOBS: usize = 256;
+
+/// The record of a queue that has jobs.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::partition) struct Queue {
+    pub(super) ready: List,
+    pub(super) dead: List,
+    pub(super) delayed: u64,
+    pub(super) claimed: u64,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct List {
+    pub(super) length: u64,
+    pub(super) first: Option<JobId>,
+    last: Option<JobId>,
+}
+
+/// The record of a job in a list.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Links {
+    previous: Option<JobId>,
+    pub(super) next: Option<JobId>,
+    /// The log time at which it was appended.
+    pub(super) since_ms: u64,
+}
+
+/// What apply keeps in memory.
+#[derive(Default)]
+pub(in crate::partition) struct State {
+    /// The records that the batch under construction changes, by engine key.
+    unwritten: HashMap<Vec<u8>, Option<Bytes>>,
+    /// The queues in which it makes a job ready.
+    filled: BTreeSet<Vec<u8>>,
+    pub(in crate::partition) consumers: Consumers,
+}
+
+impl State {
+    pub(in crate::partition) fn written(&mut self) {
+        self.unwritten = HashMap::new();
+        std::mem::take(&mut self.filled).iter().for_each(|queue| self.consumers.wake(queue));
+    }
+}
+
+impl Partition {
+    /// Without their rule, keys that look like those of a queue are ordinary ones.
+    fn job_of<'a>(&self, key: &'a [u8]) -> Option<(&'a [u8], JobId)> {
+        JobId::of_state_key(key).filter(|_| self.key_groups.rules.is_grouped(key))
+    }
+
+    fn job_state(&mut self, key: &[u8], batch: &Batch) -> Result<Option<JobState>> {
+        Ok(self.stored(key, batch)?.integer.and_then(JobState::decode))
+    }
+
+    /// To be called before any key is put or, without a value, deleted.
+    pub(in crate::partition) fn index_job(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let Some((prefix, id)) = self.job_of(key) else { return Ok(()) };
+        let mut queue: Queue = self.queue_record(&keys::queue(self.group, prefix))?;
+        match self.job_state(key, batch)?.map(|state| state.phase) {
+            Some(Phase::Ready) => self.unlink(&mut queue.ready, prefix, id, batch)?,
+            Some(Phase::Dead) => self.unlink(&mut queue.dead, prefix, id, batch)?,
+            Some(Phase::Delayed) => queue.delayed = queue.delayed.saturating_sub(1),
+            Some(Phase::Claimed | Phase::ClaimedLast) => {
+                queue.claimed = queue.claimed.saturating_sub(1)
+            }
+            None => {}
+        }
+        match value.and_then(integer).and_then(JobState::decode).map(|state| state.phase) {
+            Some(Phase::Ready) => {
+                self.queues.filled.insert(prefix.to_vec());
+                self.append(&mut queue.ready, prefix, id, batch)?;
+            }
+            Some(Phase::Dead) => self.append(&mut queue.dead, prefix, id, batch)?,
+            Some(Phase::Delayed) => queue.delayed += 1,
+            Some(Phase::Claimed | Phase::ClaimedLast) => queue.claimed += 1,
+            None => {}
+        }
+        self.set_queue_record(keys::queue(self.group, prefix), &queue, batch)
+    }
+
+    pub(in crate::partition) fn claim(
+        &mut self,
+        prefix: &[u8],
+        ttl: Duration,
+        max_attempts: u32,
+        batch: &mut Batch,
+    ) -> Result<Outcome> {
+        let mut next = self.queue_record::<Queue>(&keys::queue(self.group, prefix))?.ready.first;
+        for _ in 0..LOCKED_JOBS {
+            let Some(id) = next else { break };
+            let key = id.state_key(prefix);
+            if self.locks.blocks([Access::Write(&key)].into_iter()) {
+                next = self.queue_record::<Links>(&keys::job_links(self.group, &key))?.next;
+                continue;
+            }
+            let attempts =
+                self.job_state(&key, batch)?.map_or(0, |state| state.attempts).saturating_add(1);
+            let phase = match attempts < max_attempts {
+                true if planted(Bug::JobClaimedTwice) => Phase::Ready,
+                true => Phase::Claimed,
+                false => Phase::ClaimedLast,
+            };
+            self.put(&key, &JobState { phase, attempts }.encode(), batch)?;
+            self.set_ttl(&key, self.header.revision, Some(ttl), batch)?;
+            return Ok(Outcome::Claimed(id, self.header.revision));
+        }
+        Ok(Outcome::Contended)
+    }
+
+    /// The value that a key gets instead of being deleted when it expires, if it is the state of a job.
+    pub(in crate::partition) fn job_after_expiry(
+        &mut self,
+        key: &[u8],
+        batch: &Batch,
+    ) -> Result<Option<Bytes>> {
+        if self.job_of(key).is_none() {
+            return Ok(None);
+        }
+        Ok(self.job_state(key, batch)?.map(|state| {
+            let dead = matches!(state.phase, Phase::ClaimedLast | Phase::Dead);
+            JobState { phase: if dead { Phase::Dead } else { Phase::Ready }, ..state }.encode()
+        }))
+    }
+
+    fn append(
+        &mut self,
+        list: &mut List,
+        prefix: &[u8],
+        id: JobId,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        match list.last {
+            Some(last) => _ = self.edit_links(prefix, last, |it| it.next = Some(id), batch)?,
+            None => list.first = Some(id),
+        }
+        // A restore into a directory has no log time.
+        let since_ms = if self.header.time_ms == 0 { id.wall_ms() } else { self.header.time_ms };
+        let links = Links { previous: list.last.replace(id), next: None, since_ms };
+        list.length += 1;
+        self.set_queue_record(keys::job_links(self.group, &id.state_key(prefix)), &links, batch)
+    }
+
+    fn unlink(
+        &mut self,
+        list: &mut List,
+        prefix: &[u8],
+        id: JobId,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let Links { previous, next, .. } =
+            self.edit_links(prefix, id, |it| *it = Links::default(), batch)?;
+        match previous {
+            Some(previous) => _ = self.edit_links(prefix, previous, |it| it.next = next, batch)?,
+            None => list.first = next,
+        }
+        match next {
+            Some(next) => _ = self.edit_links(prefix, next, |it| it.previous = previous, batch)?,
+            None => list.last = previous,
+        }
+        list.length = list.length.saturating_sub(1);
+        Ok(())
+    }
+
+    /// Returns the links as they were.
+    fn edit_links(
+        &mut self,
+        prefix: &[u8],
+        id: JobId,
+        edit: impl FnOnce(&mut Links),
+        batch: &mut Batch,
+    ) -> Result<Links> {
+        let at = keys::job_links(self.group, &id.state_key(prefix));
+        let before: Links = self.queue_record(&at)?;
+        let mut links = before;
+        edit(&mut links);
+        self.set_queue_record(at, &links, batch).map(|()| before)
+    }
+
+    fn queue_record<T: DeserializeOwned + Default>(&self, at: &[u8]) -> Result<T> {
+        records::decode_or_default(match self.queues.unwritten.get(at) {
+            Some(stored) => stored.clone(),
+            None => self.read(Family::Meta, at)?,
+        })
+    }
+
+    /// The default value is not stored.
+    fn set_queue_record<T: Serialize + Default + PartialEq>(
+        &mut self,
+        at: Vec<u8>,
+        record: &T,
+        batch: &mut Batch,
+    ) -> Result<()> {
+        let stored = (*record != T::default()).then(|| records::encode(record)).transpose()?;
+        match &stored {
+            Some(bytes) => batch.put(Family::Meta, &at, bytes),
+            None => batch.delete(Family::Meta, &at),
+        }
+        self.queues.unwritten.insert(at, stored.map(Bytes::from));
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! Serves a claim at the leader. It is proposed only if a job is ready, so idle consumers write no log entries.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::apply::Queue;
+use crate::engine::{Family, keys};
+use crate::partition::records;
+use crate::partition::replica::Replica;
+use crate::types::coordination::Coordination;
+use crate::types::queue::JobId;
+use crate::types::transaction::{Access, behind};
+use crate::types::{Command, Consistency, Error, Mutation, Outcome, Result, Revision};
+
+/// The longest that one request waits for a job.
+const LONGEST_WAIT: Duration = Duration::from_secs(1);
+/// The pause while transactions have locked the ready jobs.
+const PAUSE: Duration = Duration::from_millis(20);
+
+impl Replica {
+    /// Applies a claim exactly once. Returns the job and the revision of its state, or `None` if none was ready in time.
+    ///
+    /// # Errors
+    /// As [`write`](Replica::write).
+    pub async fn claim(
+        &self,
+        command: Command,
+        timeout: Duration,
+    ) -> Result<Option<(JobId, Revision)>> {
+        let Mutation::Coordinate(Coordination::Claim { queue, wait_ms, .. }) = &command.mutation
+        else {
+            return Err(Error::internal("the command is not a claim"));
+        };
+        self.check_placed(command.mutation.keys())?;
+        let wait = Duration::from_millis((*wait_ms).into()).min(LONGEST_WAIT).min(timeout / 2);
+        let (consumer, deadline) = (self.consumers.join(queue), Instant::now() + wait);
+        let outcome = loop {
+            let turn = tokio::time::timeout_at(deadline, consumer.turn(|| self.ready_jobs(queue)));
+            let turn = turn.await.ok().transpose()?;
+            if turn.is_none() && self.has_no_ready_job(queue).await? {
+                // An earlier try may have taken the last one.
+                break self
+                    .earlier_answer((command.session, command.sequence), command.not_after_ms)
+                    .await?;
+            }
+            match self.proposer.submit(command.clone(), Box::new(())).await? {
+                Outcome::Contended if Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+                Outcome::Contended if self.has_no_ready_job(queue).await? => break None,
+                outcome => break Some(outcome),
+            }
+        };
+        match outcome.map(Outcome::into_result).transpose()? {
+            Some(Outcome::Claimed(id, revision)) => Ok(Some((id, revision))),
+            Some(_) => Err(Error::internal("unexpected outcome of a claim")),
+            None => Ok(None),
+        }
+    }
+
+    async fn has_no_ready_job(&self, queue: &[u8]) -> Result<bool> {
+        self.await_queue(queue).await?;
+        Ok(self.ready_jobs(queue).await? == 0)
+    }
+
+    /// Waits until every change to a queue that committed before the call is applied here.
+    pub(super) async fn await_queue(&self, queue: &[u8]) -> Result<()> {
+        self.prove(Consistency::Linearizable).await?;
+        self.wait_for(self.locks.writers(Access::Range(queue, behind(queue).as_deref()))).await?;
+        self.check_placed([queue].into_iter())
+    }
+
+    async fn ready_jobs(&self, queue: &[u8]) -> Result<u64> {
+        let at = keys::queue(self.group().tag().group, queue);
+        let stored =
+            match self.group().look(|| self.engine.get_cached(Family::Meta, &at)).transpose() {
+                Some(stored) => stored,
+                None => {
+                    let (group, engine) = (self.group().clone(), self.engine.clone());
+                    self.readers.read(move || group.look(|| engine.get(Family::Meta, &at))).await
+                }
+            };
+        Ok(self.sound(stored.and_then(records::decode_or_default::<Queue>))?.ready.length)
+    }
+}

@@ -1,0 +1,88 @@
+//! Reads the counts and the dead-letter lists of queues.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::apply::{Links, Queue};
+use crate::engine::{Family, View, keys};
+use crate::partition::readers::Readers;
+use crate::partition::records;
+use crate::partition::replica::Replica;
+use crate::types::key_groups::Colocation;
+use crate::types::queue::{JobId, QueueStats};
+use crate::types::{GroupId, Result, limits};
+
+/// The most queues of a partition that the metrics count.
+const COUNTED_QUEUES: usize = 1000;
+
+fn links(view: &dyn View, group: GroupId, prefix: &[u8], id: JobId) -> Result<Links> {
+    records::decode_or_default(
+        view.get(Family::Meta, &keys::job_links(group, &id.state_key(prefix)))?,
+    )
+}
+
+fn stats(
+    view: &dyn View,
+    group: GroupId,
+    prefix: &[u8],
+    queue: Queue,
+    now_ms: u64,
+) -> Result<QueueStats> {
+    let first = queue.ready.first.map(|id| links(view, group, prefix, id)).transpose()?;
+    Ok(QueueStats {
+        ready: queue.ready.length,
+        delayed: queue.delayed,
+        claimed: queue.claimed,
+        dead: queue.dead.length,
+        oldest_age: Duration::from_millis(first.map_or(0, |it| now_ms.saturating_sub(it.since_ms))),
+    })
+}
+
+impl Replica {
+    /// The counts of a queue, and up to `dead` of its oldest dead jobs.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn inspect_queue(
+        &self,
+        prefix: Bytes,
+        dead: usize,
+        readers: &Readers,
+    ) -> Result<(QueueStats, Vec<JobId>)> {
+        self.await_queue(&prefix).await?;
+        let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
+        let now_ms = self.seam.clock.wall_ms();
+        let read = readers.read(move || {
+            let queue: Queue =
+                records::decode_or_default(view.get(Family::Meta, &keys::queue(group, &prefix))?)?;
+            let (mut next, mut listed) = (queue.dead.first, Vec::new());
+            while let Some(id) = next.filter(|_| listed.len() < dead) {
+                listed.push(id);
+                next = links(view.as_ref(), group, &prefix, id)?.next;
+            }
+            Ok((stats(view.as_ref(), group, &prefix, queue, now_ms)?, listed))
+        });
+        self.sound(read.await)
+    }
+
+    /// The counts of each queue that has jobs, as applied here. Blocks.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub fn all_queue_stats(&self) -> Result<Vec<QueueStats>> {
+        if !self.key_groups.read().rules.contains(&Colocation::QUEUES) {
+            return Ok(Vec::new());
+        }
+        let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
+        let all = keys::queue(group, &[])..keys::job_links(group, &[]);
+        let (skipped, now_ms) = (all.start.len(), self.seam.clock.wall_ms());
+        let found = view.scan(Family::Meta, all, false, COUNTED_QUEUES, limits::PAGE_BYTES)?;
+        found
+            .iter()
+            .map(|(key, value)| {
+                stats(view.as_ref(), group, &key.slice(skipped..), records::decode(value)?, now_ms)
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,86 @@
+//! The claims that are being served at a leader, by queue. They affect only fairness and the number of log entries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::types::Result;
+
+/// Those of one replica. Clones share them.
+#[derive(Clone, Default)]
+pub(in crate::partition) struct Consumers(Arc<Mutex<BTreeMap<Bytes, Counted>>>);
+
+/// A line with its number of consumers.
+type Counted = (Arc<Line>, usize);
+
+#[derive(Default)]
+struct Line {
+    /// Held by the consumer that has waited longest, which alone is woken.
+    first: tokio::sync::Mutex<()>,
+    changed: Notify,
+    /// The claims that are being proposed.
+    in_flight: AtomicU64,
+}
+
+/// One request's place in its line.
+pub(super) struct Consumer<'a> {
+    all: &'a Consumers,
+    queue: Bytes,
+    line: Arc<Line>,
+}
+
+/// Counts a claim as in flight.
+pub(super) struct Proposing<'a>(&'a Line);
+
+impl Consumers {
+    pub(super) fn join(&self, queue: &Bytes) -> Consumer<'_> {
+        let mut all = self.0.lock();
+        let (line, count) = all.entry(queue.clone()).or_default();
+        *count += 1;
+        Consumer { all: self, queue: queue.clone(), line: line.clone() }
+    }
+
+    pub(super) fn wake(&self, queue: &[u8]) {
+        self.0.lock().get(queue).iter().for_each(|(line, _)| line.changed.notify_waiters());
+    }
+}
+
+impl Consumer<'_> {
+    /// Waits until it is first, and more jobs are ready than claims are in flight.
+    pub(super) async fn turn<F: Future<Output = Result<u64>>>(
+        &self,
+        ready: impl Fn() -> F,
+    ) -> Result<Proposing<'_>> {
+        let _first = self.line.first.lock().await;
+        loop {
+            let (changed, in_flight) =
+                (self.line.changed.notified(), self.line.in_flight.load(Ordering::SeqCst));
+            if ready().await? > in_flight {
+                self.line.in_flight.fetch_add(1, Ordering::SeqCst);
+                return Ok(Proposing(&self.line));
+            }
+            changed.await;
+        }
+    }
+}
+
+impl Drop for Consumer<'_> {
+    fn drop(&mut self) {
+        let mut all = self.all.0.lock();
+        match all.get_mut(&self.queue) {
+            Some((_, count @ 2..)) => *count -= 1,
+            _ => drop(all.remove(&self.queue)),
+        }
+    }
+}
+
+impl Drop for Proposing<'_> {
+    fn drop(&mut self) {
+        self.0.in_flight.fetch_sub(1, Ordering::SeqCst);
+        self.0.changed.notify_waiters();
+    }
+}
