@@ -38,7 +38,7 @@ impl Client {
     }
 
     /// Declares the rule for all queues, on behalf of the one with this key prefix.
-    pub(super) async fn declare_queues(&self, queue: Bytes, timeout: Duration) -> Result<()> {
+    pub(crate) async fn declare_queues(&self, queue: Bytes, timeout: Duration) -> Result<()> {
         if !self.layout(timeout).await?.rules.contains(&Colocation::QUEUES) {
             Box::pin(self.exchange_rules(Some(Subject::Queue(queue)), timeout)).await?;
         }
@@ -47,9 +47,11 @@ impl Client {
 
     /// Gives the cluster the rules of a backup. Another rule could merge keys with equal revisions into one partition.
     pub(super) async fn restore_rules(&self, rules: &Rules, timeout: Duration) -> Result<()> {
-        if let Some(other) =
-            self.layout(timeout).await?.rules.all().iter().find(|it| !rules.contains(it))
-        {
+        // From the routes, which every version serves.
+        let routes: message::Routes =
+            self.ask(message::Route {}.into(), timeout).await?.try_into()?;
+        let known = convert::rules(&routes.rules);
+        if let Some(other) = known.all().iter().find(|it| !rules.contains(it)) {
             return Err(other.invalid("the cluster has a key group that the backup lacks; restore into a new cluster, and keep clients away until it is restored"));
         }
         for rule in rules.all() {

@@ -26,7 +26,7 @@ fn leaves(client: &Client) -> Vec<u16> {
     scaling(client).partitions.iter().map(|it| it.partition).collect()
 }
 
-fn split(client: &Client, partitions: &[u16]) {
+pub fn split(client: &Client, partitions: &[u16]) {
     for partition in partitions {
         client.split(PartitionId(*partition), long()).wait().unwrap();
         eventually("the split ends", || {
@@ -41,7 +41,7 @@ fn rescale(client: &Client, change: impl FnOnce(&mut Rescale)) -> api::Result<ap
     client.rescale(rescale, long()).wait()
 }
 
-fn keys(prefix: &str, count: usize) -> Vec<Bytes> {
+pub fn keys(prefix: &str, count: usize) -> Vec<Bytes> {
     (0..count).map(|n| format!("{prefix}{n:04}").into()).collect()
 }
 
@@ -50,7 +50,7 @@ fn puts(keys: &[Bytes], value: impl Into<Bytes>) -> Vec<Change> {
     keys.iter().map(|key| Change::Put { key: key.clone(), value: value.clone() }).collect()
 }
 
-fn fill(client: &Client, keys: &[Bytes], value: impl Into<Bytes>) {
+pub fn fill(client: &Client, keys: &[Bytes], value: impl Into<Bytes>) {
     let results = client.batch(puts(keys, value), long()).wait().unwrap();
     assert_eq!(results.into_iter().find_map(Result::err).map(|error| error.to_string()), None);
 }

@@ -77,3 +77,17 @@ fn a_split_waits_for_space_and_says_how_much() {
     state.tuning.paused = true;
     assert!(why(&state, disk(3 * GIB)).unwrap().contains("paused"));
 }
+
+#[test]
+fn a_leaf_that_is_mostly_one_key_group_is_not_split_again_for_its_size() {
+    let mut state = cluster(1, true);
+    state.assume_split(PartitionId(0));
+    let [large, other] = state.table.layout.children(PartitionId(0));
+    let splits = |state: &State, bytes| {
+        let sizes = BTreeMap::from([(large, size(1000 * GIB)), (other, size(bytes))]);
+        wanted(state, &sizes).contains(&(large, "size"))
+    };
+    assert!(splits(&state, GIB));
+    state.table.layout.rules.push(crate::types::key_groups::Colocation::QUEUES);
+    assert!(!splits(&state, GIB) && splits(&state, 900 * GIB));
+}

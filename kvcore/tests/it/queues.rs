@@ -1,0 +1,187 @@
+//! Queues with in-process nodes.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use kvcore::api::{
+    self, Bytes, ClaimOptions, Client, Job, Kind, Permission, RestoreOptions, Transaction,
+};
+use kvcore::types::Token;
+use tempfile::tempdir;
+
+use crate::backups::{contents, online, patient, start};
+use crate::cluster::{Cluster, TIMEOUT, delete, eventually, get, metric, put};
+use crate::secure::{Secure, block_on, long};
+use crate::splits::split;
+use crate::watches::thin;
+
+const MAIL: Bytes = Bytes::from_static(b"mail");
+const NOW: Duration = Duration::ZERO;
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn enqueue(client: &Client, delay: Duration) -> String {
+    client.enqueue(MAIL, "v".into(), delay, long()).wait().unwrap()
+}
+
+fn options(wait: Duration) -> ClaimOptions {
+    let mut options = ClaimOptions::default();
+    (options.wait, options.ttl, options.max_attempts) = (Some(wait), HOUR, 2);
+    options
+}
+
+fn claim(client: &Client, wait: Duration) -> Option<Job> {
+    client.claim(MAIL, options(wait)).wait().unwrap()
+}
+
+/// The ready, delayed, claimed and dead jobs.
+fn counts(client: &Client) -> [u64; 4] {
+    let stats = client.queue_stats(MAIL, long()).wait().unwrap();
+    [stats.ready, stats.delayed, stats.claimed, stats.dead]
+}
+
+#[test]
+fn a_queue_follows_a_model() {
+    let cluster = Cluster::start(1, 4, false);
+    let client = thin(&cluster);
+    let (mut ready, mut dead) = (VecDeque::new(), VecDeque::new());
+    for step in 0..400u32 {
+        let random = Token::of(&step.to_le_bytes()).0 as usize;
+        match random % 10 {
+            0..3 => ready.push_back((enqueue(&client, NOW), 1)),
+            3 => {
+                if let Some((id, _)) = ready.remove(random / 10 % 4) {
+                    assert!(!client.requeue_job(MAIL, id.clone(), long()).wait().unwrap());
+                    assert!(client.delete_job(MAIL, id, long()).wait().unwrap());
+                }
+            }
+            4 => {
+                if let Some(id) = dead.remove(random / 10 % 4) {
+                    assert!(client.requeue_job(MAIL, String::clone(&id), long()).wait().unwrap());
+                    ready.push_back((id, 1));
+                }
+            }
+            action => {
+                let job = claim(&client, NOW);
+                assert_eq!(job.as_ref().map(|job| (job.id(), job.attempts())), ready.pop_front());
+                let Some(job) = job else { continue };
+                if action == 5 { job.ack() } else { job.retry(NOW) }.wait().unwrap();
+                match (action, job.attempts()) {
+                    (5, _) => assert_eq!(job.ack().wait().unwrap_err().kind(), Kind::Conflict),
+                    (_, 1) => ready.push_back((job.id(), 2)),
+                    _ => dead.push_back(job.id()),
+                }
+            }
+        }
+        assert_eq!(counts(&client), [ready.len() as u64, 0, 0, dead.len() as u64]);
+    }
+    let listed = client.dead_jobs(MAIL, 1000, long()).wait().unwrap();
+    assert_eq!(VecDeque::from_iter(listed.into_iter().map(|job| job.id)), dead);
+    assert_eq!(metric(cluster.node(0), "queue_jobs_dead"), dead.len() as u64);
+    client.delete_prefix("_queues/mail/".into(), false, long()).wait().unwrap();
+    assert_eq!(
+        (counts(&client), client.dead_jobs(MAIL, 9, long()).wait().unwrap()),
+        ([0; 4], vec![])
+    );
+    cluster.close();
+}
+
+#[test]
+fn a_consumer_that_lost_its_claim_writes_nothing() {
+    let cluster = Cluster::start(3, 4, false);
+    let client = thin(&cluster);
+    let id = enqueue(&client, Duration::from_millis(50));
+    let mut hangs = options(TIMEOUT);
+    (hangs.ttl, hangs.manual_renewal, hangs.max_attempts) = (Duration::from_secs(1), true, 100);
+    let first = client.claim(MAIL, hangs).wait().unwrap().unwrap();
+    let second = claim(&client, TIMEOUT).unwrap();
+    assert_eq!((second.id(), second.attempts(), first.is_lost()), (id, first.attempts() + 1, true));
+    let finish = |job: &Job| {
+        let work = |tx: &Transaction| {
+            tx.increment("done".into(), 1, Default::default()).wait()?;
+            tx.ack(job).and_then(|()| tx.enqueue("next".into(), "".into(), NOW))
+        };
+        client.transact(work, long())
+    };
+    assert!(finish(&first).unwrap_err().message().contains("no longer claimed"));
+    let id = finish(&second).unwrap();
+    assert_eq!(client.claim("next".into(), options(NOW)).wait().unwrap().unwrap().id(), id);
+    assert_eq!(
+        (get(&client, "done").unwrap(), counts(&client), second.has_ended()),
+        (Some("1".into()), [0; 4], true)
+    );
+    cluster.close();
+}
+
+#[test]
+fn a_dropped_job_is_retried_and_one_without_its_value_is_skipped() {
+    let cluster = Cluster::start(1, 1, false);
+    let client = thin(&cluster);
+    let [broken, id] = [(); 2].map(|()| enqueue(&client, NOW));
+    assert!(delete(&client, &format!("_queues/mail/job/{broken}")).unwrap());
+    assert_eq!([NOW, TIMEOUT].map(|wait| claim(&client, wait).unwrap().id()), [id.clone(), id]);
+    eventually("it is dead", || counts(&client) == [0, 0, 0, 1]);
+    cluster.close();
+}
+
+#[test]
+fn earlier_keys_under_the_prefix_of_queues_stay_ordinary() {
+    let cluster = Cluster::start(1, 4, false);
+    let (client, key) = (thin(&cluster), format!("_queues/mail/state/{:032}", 1));
+    put(&client, &key, "1").unwrap();
+    let error = client.enqueue(MAIL, "v".into(), NOW, long()).wait().unwrap_err();
+    assert!(error.message().contains("has keys already"), "{error}");
+    assert_eq!((counts(&client), contents(&client).len()), ([0; 4], 1));
+    delete(&client, &key).unwrap();
+    enqueue(&client, NOW);
+    assert_eq!(counts(&client), [1, 0, 0, 0]);
+    cluster.close();
+}
+
+#[test]
+fn a_grant_on_the_queue_is_enough() {
+    let secure = Secure::start(1);
+    let client = block_on(async {
+        secure.user("worker", Permission::ReadWrite, "_queues/mail/").await;
+        secure.client(&secure.nodes[0].address(), "worker").await.unwrap()
+    });
+    enqueue(&client, NOW);
+    claim(&client, NOW).unwrap().ack().wait().unwrap();
+    assert_eq!(counts(&client), [0; 4]);
+    assert_eq!(
+        client.claim("mail2".into(), options(NOW)).wait().unwrap_err().kind(),
+        Kind::PermissionDenied
+    );
+    assert_eq!(
+        client.colocate("a/".into(), 1, long()).wait().unwrap_err().kind(),
+        Kind::PermissionDenied
+    );
+}
+
+#[test]
+fn jobs_survive_splits_a_restart_and_restores() {
+    let dir = tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let node = start(Some(path("source")), Some(1)).unwrap();
+    let client = node.client().unwrap();
+    enqueue(&client, HOUR);
+    let ids = [(); 10].map(|()| enqueue(&client, NOW));
+    let (first, _held) = (claim(&client, NOW).unwrap(), claim(&client, NOW));
+    split(&client, &[0, 1, 2]);
+    first.ack().wait().unwrap();
+    client.backup(path("backup"), patient()).wait().unwrap();
+    client.close();
+    node.close().unwrap();
+    api::restore(path("backup"), path("restored"), RestoreOptions::default()).wait().unwrap();
+    let running = start(None, None).unwrap();
+    running.client().unwrap().restore(path("backup"), online()).wait().unwrap();
+    let stored = ["source", "restored"].map(|name| start(Some(path(name)), None).unwrap());
+    for node in stored.into_iter().chain([running]) {
+        let client = node.client().unwrap();
+        assert_eq!(counts(&client), [8, 1, 1, 0]);
+        let age = client.queue_stats(MAIL, long()).wait().unwrap().oldest_age;
+        assert!(age < HOUR, "{age:?}");
+        let jobs = Vec::from_iter(std::iter::from_fn(|| claim(&client, NOW)));
+        assert_eq!(Vec::from_iter(jobs.iter().map(Job::id)), ids[2..]);
+        node.close().unwrap();
+    }
+}
