@@ -7,10 +7,11 @@ use std::path::Path;
 use prost::Message;
 use protox::prost_reflect::{DescriptorPool, Kind};
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "distkv/v1/backup.proto",
     "distkv/v1/kv.proto",
     "distkv/v1/coordination.proto",
+    "distkv/v1/queues.proto",
     "distkv/v1/cluster.proto",
     "distkv/v1/key_groups.proto",
     "distkv/v1/execute.proto",

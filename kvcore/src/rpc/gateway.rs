@@ -38,7 +38,7 @@ pub type Reply<T> = BoxFuture<'static, Result<T>>;
 
 /// Answers plain calls. Each future is dropped when its caller has gone, so it must be safe to drop at any await;
 /// a stream is not asked for more than the caller takes.
-pub trait Front: CoordinationFront {
+pub trait Front: CoordinationFront + QueuesFront {
     /// Whether the node serves, now and as it changes.
     fn serves(&self) -> watch::Receiver<bool>;
 
@@ -165,4 +165,57 @@ pub trait CoordinationFront: Send + Sync + 'static {
 
     /// Acquires a lock.
     fn lock(&self, request: message::LockRequest, call: Call) -> Reply<message::LockResponse>;
+}
+
+/// Answers the calls of the `Queues` service, on the same terms as [`Front`].
+pub trait QueuesFront: Send + Sync + 'static {
+    /// Adds a job.
+    fn enqueue(
+        &self,
+        request: message::EnqueueRequest,
+        call: Call,
+    ) -> Reply<message::EnqueueResponse>;
+
+    /// Claims the first ready job.
+    fn claim(&self, request: message::ClaimRequest, call: Call) -> Reply<message::ClaimResponse>;
+
+    /// Restarts the TTL of a claim.
+    fn renew_claim(
+        &self,
+        request: message::RenewClaimRequest,
+        call: Call,
+    ) -> Reply<message::RenewClaimResponse>;
+
+    /// Deletes a claimed job.
+    fn ack(&self, request: message::AckRequest, call: Call) -> Reply<message::AckResponse>;
+
+    /// Returns a claimed job to its queue.
+    fn retry(&self, request: message::RetryRequest, call: Call) -> Reply<message::RetryResponse>;
+
+    /// Commits writes, acknowledgements and new jobs.
+    fn commit_jobs(
+        &self,
+        request: message::CommitJobsRequest,
+        call: Call,
+    ) -> Reply<message::CommitJobsResponse>;
+
+    /// Counts the jobs of a queue.
+    fn get_queue_stats(
+        &self,
+        request: message::GetQueueStatsRequest,
+        call: Call,
+    ) -> Reply<message::GetQueueStatsResponse>;
+
+    /// The oldest jobs of a dead-letter list.
+    fn list_dead_jobs(
+        &self,
+        request: message::ListDeadJobsRequest,
+        call: Call,
+    ) -> Reply<message::ListDeadJobsResponse>;
+
+    /// Makes a dead job ready.
+    fn requeue_job(&self, request: message::JobRequest, call: Call) -> Reply<message::JobResponse>;
+
+    /// Deletes a job in any state.
+    fn delete_job(&self, request: message::JobRequest, call: Call) -> Reply<message::JobResponse>;
 }

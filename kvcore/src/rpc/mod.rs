@@ -49,7 +49,7 @@ pub(crate) mod operation;
 mod pool;
 mod security;
 
-pub use gateway::{Call, CoordinationFront, Front, Reply};
+pub use gateway::{Call, CoordinationFront, Front, QueuesFront, Reply};
 pub use handler::{Answer, Caller, Handler, Origin};
 pub use http::Monitored;
 pub use link::handshake::{Identity, Probed};

@@ -26,6 +26,10 @@ enum Needs {
     Node,
 }
 
+const QUEUE: &str = r#"{"queue": "a2V5"}"#;
+const JOB: &str = r#"{"queue": "a2V5", "id": "00000000000000000000000000000000"}"#;
+const CLAIM: &str = r#"{"claim": {"queue": "a2V5", "id": "00000000000000000000000000000000", "token": 1, "attempts": 1}}"#;
+
 /// `Peer.Link` is covered by `MESSAGES`. In base64, `a2V5` is "key" and `a2V6` is "kez".
 const RPCS: &[(&str, &str, Needs)] = &[
     ("distkv.v1.Kv.Get", r#"{"key": "a2V5"}"#, Read),
@@ -62,6 +66,21 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("distkv.v1.Coordination.RevokeLease", r#"{"lease": 1}"#, AnyWrite),
     // Its key begins with `_locks/`.
     ("distkv.v1.Coordination.Lock", r#"{"name": "a2V5", "ttl_ms": 100}"#, Admin),
+    // Their keys begin with `_queues/`.
+    ("distkv.v1.Queues.Enqueue", QUEUE, Admin),
+    ("distkv.v1.Queues.Claim", QUEUE, Admin),
+    ("distkv.v1.Queues.RenewClaim", CLAIM, Admin),
+    ("distkv.v1.Queues.Ack", CLAIM, Admin),
+    ("distkv.v1.Queues.Retry", CLAIM, Admin),
+    ("distkv.v1.Queues.GetQueueStats", QUEUE, Admin),
+    ("distkv.v1.Queues.ListDeadJobs", QUEUE, Admin),
+    ("distkv.v1.Queues.RequeueJob", JOB, Admin),
+    ("distkv.v1.Queues.DeleteJob", JOB, Admin),
+    ("distkv.v1.Queues.CommitJobs", r#"{"jobs": [{"queue": "a2V5"}]}"#, Admin),
+    ("distkv.v1.Queues.CommitJobs", r#"{"writes": [{"key": "a2V5"}]}"#, Write),
+    ("distkv.v1.Queues.CommitJobs", "{}", User),
+    ("distkv.v1.Cluster.Colocate", r#"{"prefix": "Zy8="}"#, Admin),
+    ("distkv.v1.Cluster.ListColocations", "{}", User),
     ("distkv.v1.Cluster.GetStatus", "{}", User),
     ("distkv.v1.Cluster.Describe", "{}", User),
     ("distkv.v1.Cluster.Routes", "{}", User),
@@ -223,10 +242,10 @@ async fn rpc(wire: &Wire, method: &MethodDescriptor, fields: &str) -> Option<Kin
         }
         Err(status) if status.code() == Code::Unauthenticated => Some(Kind::Unauthenticated),
         Err(status) if status.code() == Code::PermissionDenied => Some(Kind::PermissionDenied),
-        // The lease is unknown, or the lock is held.
+        // The lease is unknown, the lock is held, or the claim has ended.
         Err(status)
             if matches!(status.code(), Code::NotFound | Code::Aborted)
-                && path.contains("Coordination") =>
+                && (path.contains("Coordination") || path.contains("Queues")) =>
         {
             None
         }
@@ -388,6 +407,22 @@ fn a_reader_cannot_delete_a_prefix() {
         assert_eq!(denial, Some(Kind::PermissionDenied));
     });
     assert!(cluster.admin().get("key".into(), long()).wait().unwrap().is_some());
+}
+
+#[test]
+fn a_grant_on_a_queue_allows_its_rpcs_and_no_other_queue() {
+    let cluster = Secure::start(1);
+    block_on(async {
+        let wire =
+            cluster.wire(0, &cluster.user("worker", Permission::ReadWrite, "_queues/key/").await);
+        let methods = methods(&descriptors());
+        for (name, fields, _) in RPCS.iter().filter(|row| row.1.contains("queue")) {
+            let method = methods.iter().find(|method| method.full_name() == *name).unwrap();
+            assert_eq!(rpc(&wire, method, fields).await, None, "{name}");
+            let other = rpc(&wire, method, &fields.replace("a2V5", "a2V6")).await;
+            assert_eq!(other, Some(Kind::PermissionDenied), "{name}");
+        }
+    });
 }
 
 #[test]

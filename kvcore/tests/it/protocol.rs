@@ -8,8 +8,12 @@ use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto, FileDescr
 use prost_reflect::{DescriptorPool, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 
 /// The files that others build against.
-const PUBLIC: [&str; 3] =
-    ["distkv/v1/kv.proto", "distkv/v1/cluster.proto", "distkv/v1/coordination.proto"];
+const PUBLIC: [&str; 4] = [
+    "distkv/v1/kv.proto",
+    "distkv/v1/cluster.proto",
+    "distkv/v1/coordination.proto",
+    "distkv/v1/queues.proto",
+];
 const PROMISED: &str = include_str!("../../../proto/promised.txt");
 
 /// All that matters on the wire and in code that is made from it, a line for each thing.

@@ -6,6 +6,7 @@
 //! - `renewal` keeps leases, locks and claims alive.
 
 pub(super) mod claim;
+mod commit_jobs;
 mod expiry;
 mod lease;
 mod lock;

@@ -26,7 +26,7 @@ use crate::types::{
 };
 
 /// The most that the values of one answer may take, in bytes.
-const VALUES_BYTES: usize = limits::BATCH_BYTES;
+pub(super) const VALUES_BYTES: usize = limits::BATCH_BYTES;
 /// Scans that are open at once.
 const SCANS: usize = 64;
 /// Clients that are kept for users.
@@ -64,7 +64,7 @@ impl Front {
     }
 
     /// The client for one read, whose answers take room; of values there may be so much.
-    fn metered(&self, call: &Call, most: usize) -> (Client, Arc<Meter>) {
+    pub(super) fn metered(&self, call: &Call, most: usize) -> (Client, Arc<Meter>) {
         let meter = Arc::new(Meter::new(self.handler.clone(), call.room.clone(), most));
         (self.client.sharing_by(Way::Here(local(meter.clone(), &call.origin))), meter)
     }

@@ -119,7 +119,7 @@ impl Service<http::Request<Body>> for Gate {
 
 /// Whether it is a plain call to a service of ours: one request, counted and answered in time.
 fn is_ours(path: &str) -> bool {
-    ["/distkv.v1.Kv/", "/distkv.v1.Coordination/", "/distkv.v1.Cluster/"]
+    ["/distkv.v1.Kv/", "/distkv.v1.Coordination/", "/distkv.v1.Queues/", "/distkv.v1.Cluster/"]
         .iter()
         .any(|service| path.starts_with(service))
 }

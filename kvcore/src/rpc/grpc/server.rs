@@ -32,6 +32,7 @@ use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::message::cluster_server::ClusterServer;
 use crate::rpc::message::coordination_server::CoordinationServer;
 use crate::rpc::message::kv_server::KvServer;
+use crate::rpc::message::queues_server::QueuesServer;
 use crate::rpc::message::{DESCRIPTORS, peer_server};
 use crate::types::{Error, Result, limits};
 
@@ -64,7 +65,13 @@ pub(in crate::rpc) async fn serve(
         reporting = Some(futures::future::join(
             report(
                 reporter.clone(),
-                &["", "distkv.v1.Kv", "distkv.v1.Coordination", "distkv.v1.Cluster"],
+                &[
+                    "",
+                    "distkv.v1.Kv",
+                    "distkv.v1.Coordination",
+                    "distkv.v1.Queues",
+                    "distkv.v1.Cluster",
+                ],
                 front.serves(),
             ),
             report(reporter, &["serving"], front.serves_some()),
@@ -76,10 +83,14 @@ pub(in crate::rpc) async fn serve(
         let coordination = CoordinationServer::new(plain.clone())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
             .max_encoding_message_size(PACKET);
+        let queues = QueuesServer::new(plain.clone())
+            .max_decoding_message_size(limits::MESSAGE_BYTES)
+            .max_encoding_message_size(PACKET);
         let health = health.max_decoding_message_size(QUESTION);
         routes = routes
             .add_service(InterceptedService::new(kv, visit))
             .add_service(InterceptedService::new(coordination, visit))
+            .add_service(InterceptedService::new(queues, visit))
             .add_service(InterceptedService::new(ClusterServer::new(plain), visit))
             .add_service(InterceptedService::new(health, visit_health));
         // Clients ask in either of two versions.

@@ -1,4 +1,4 @@
-//! The public gRPC services, `Kv`, `Coordination` and `Cluster`. Every call must have passed admission control.
+//! The public gRPC services, `Kv`, `Coordination`, `Queues` and `Cluster`. Every call must have passed admission control.
 
 use std::sync::Arc;
 
@@ -11,7 +11,9 @@ use crate::rpc::gateway::{Call, Front};
 use crate::rpc::message::cluster_server::Cluster;
 use crate::rpc::message::coordination_server::Coordination;
 use crate::rpc::message::kv_server::Kv;
-use crate::rpc::message::{self, request};
+use crate::rpc::message::queues_server::Queues;
+use crate::rpc::message::{self, colocate, request};
+use crate::types::key_groups::QUEUES;
 use crate::types::{Error, Result};
 
 /// The services, over whoever answers.
@@ -98,6 +100,21 @@ service! {
     }
 }
 
+service! {
+    Queues {
+        enqueue(EnqueueRequest) -> EnqueueResponse,
+        claim(ClaimRequest) -> ClaimResponse,
+        renew_claim(RenewClaimRequest) -> RenewClaimResponse,
+        ack(AckRequest) -> AckResponse,
+        retry(RetryRequest) -> RetryResponse,
+        commit_jobs(CommitJobsRequest) -> CommitJobsResponse,
+        get_queue_stats(GetQueueStatsRequest) -> GetQueueStatsResponse,
+        list_dead_jobs(ListDeadJobsRequest) -> ListDeadJobsResponse,
+        requeue_job(JobRequest) -> JobResponse,
+        delete_job(JobRequest) -> JobResponse,
+    }
+}
+
 impl Plain {
     /// What is asked and answered as over a link.
     async fn ask<Asked, Answered>(
@@ -141,6 +158,26 @@ impl Cluster for Plain {
         request: Request<message::Plan>,
     ) -> Result<Response<message::Planned>, Status> {
         self.ask(request).await
+    }
+
+    async fn colocate(
+        &self,
+        request: Request<message::Colocation>,
+    ) -> Result<Response<message::ColocateResponse>, Status> {
+        let request =
+            request.map(|rule| message::Colocate { subject: Some(colocate::Subject::Rule(rule)) });
+        Ok(self.ask(request).await?.map(|_: message::Colocated| message::ColocateResponse {}))
+    }
+
+    async fn list_colocations(
+        &self,
+        request: Request<message::ListColocationsRequest>,
+    ) -> Result<Response<message::ListColocationsResponse>, Status> {
+        let listed = self.ask(request.map(|_| message::Colocate { subject: None })).await?;
+        Ok(listed.map(|message::Colocated { mut rules }| {
+            rules.retain(|rule| rule.prefix != QUEUES);
+            message::ListColocationsResponse { rules }
+        }))
     }
 
     async fn manage(

@@ -67,6 +67,31 @@ impl Streaming {
     }
 }
 
+/// The checks and writes of a request, with `default` for the puts that state no expiry.
+pub(super) fn expiring_part(
+    checks: &[message::CommitCheck],
+    writes: Vec<message::ExpiringChange>,
+    default: Expiry,
+) -> Result<Part> {
+    let (writes, expiries): (_, Vec<_>) = (writes.into_iter())
+        .map(|message::ExpiringChange { key, value, expiry }| {
+            let expiry = match expiry.and_then(|it| it.expiry) {
+                Some(key_expiry::Expiry::TtlMs(ms)) => Expiry::After(Duration::from_millis(ms)),
+                Some(key_expiry::Expiry::Lease(lease)) => Expiry::Lease(LeaseId(lease)),
+                None if value.is_some() => default,
+                None => Expiry::Never,
+            };
+            (message::Change { key, value }.into(), expiry)
+        })
+        .unzip();
+    let part = Part::new(convert::checks(checks)?, writes);
+    Ok(Part { expiries: expiries.into_iter().collect(), ..part })
+}
+
+pub(super) fn fence(check: message::KeyCheck) -> Fence {
+    Fence { key: check.key, token: check.revision }
+}
+
 impl Front {
     /// Commits a request, with `default` for the puts that state no expiry.
     fn commit_expiring(
@@ -77,22 +102,8 @@ impl Front {
     ) -> Reply<message::CommitResponse> {
         let client = self.writer(&call.origin);
         async move {
-            let (writes, expiries): (_, Vec<_>) = (request.writes.into_iter())
-                .map(|message::ExpiringChange { key, value, expiry }| {
-                    let expiry = match expiry.and_then(|it| it.expiry) {
-                        Some(key_expiry::Expiry::TtlMs(ms)) => {
-                            Expiry::After(Duration::from_millis(ms))
-                        }
-                        Some(key_expiry::Expiry::Lease(lease)) => Expiry::Lease(LeaseId(lease)),
-                        None if value.is_some() => default,
-                        None => Expiry::Never,
-                    };
-                    (message::Change { key, value }.into(), expiry)
-                })
-                .unzip();
-            let part = Part::new(convert::checks(&request.checks)?, writes);
-            let part = Part { expiries: expiries.into_iter().collect(), ..part };
-            let fence = request.fence.map(|check| Fence { key: check.key, token: check.revision });
+            let part = expiring_part(&request.checks, request.writes, default)?;
+            let fence = request.fence.map(fence);
             let outcomes = client
                 .commit_fenced(request.attempt.map(attempt), part, fence, call.left())
                 .await?;

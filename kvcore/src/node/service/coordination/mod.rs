@@ -3,10 +3,11 @@
 //! - `requests` validates and serves requests at a partition's leader.
 //! - `leases` runs the steps of a lease that span partitions.
 //! - `sweeper` does the periodic work of the partitions that this node leads.
-//! - `gateway` serves the public `Coordination` service.
+//! - `gateway` serves the public `Coordination` service, and `queue_gateway` the `Queues` service.
 
 mod gateway;
 pub(super) mod leases;
+mod queue_gateway;
 mod queues;
 mod requests;
 pub(crate) mod sweeper;

@@ -1,0 +1,184 @@
+//! Serves the public `Queues` service through the gateway's in-process clients. It keeps no state between calls.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+
+use super::gateway::{expiring_part, fence};
+use crate::client::{Claim, Client};
+use crate::node::service::gateway::{Front, VALUES_BYTES, attempt, write_result};
+use crate::rpc::{Call, QueuesFront, Reply, convert, message};
+use crate::types::expiry::{Expiry, check_renewed_ttl};
+use crate::types::queue::{ClaimOptions, DeadJob, JobId, QueueStats, queue_prefix};
+use crate::types::transaction::Part;
+use crate::types::{Error, Kind, Result};
+
+/// The dead jobs that are listed by default.
+const DEAD_JOBS: u32 = 100;
+
+fn claim(claim: Option<message::JobClaim>) -> Result<Claim> {
+    let Some(message::JobClaim { queue, id, token: token @ 1.., attempts: attempts @ 1.., last }) =
+        claim
+    else {
+        let message = "the claim is missing or incomplete; pass it as Claim returned it";
+        return Err(Error::new(Kind::InvalidArgument, message));
+    };
+    Ok(Claim { queue: queue_prefix(&queue)?, id: JobId::parse(&id)?, token, attempts, last })
+}
+
+fn claim_ttl(ms: u64) -> Result<Duration> {
+    let ttl = if ms == 0 { ClaimOptions::default().ttl } else { Duration::from_millis(ms) };
+    check_renewed_ttl(ttl).map(|()| ttl)
+}
+
+impl Front {
+    /// Authenticates the caller first, because `work` may end without sending a request.
+    fn authenticated<T, F: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        call: Call,
+        work: impl FnOnce(Client, Call) -> F,
+    ) -> Reply<T> {
+        let known = self.handler.authorize(&call.origin, &mut message::Route {}.into());
+        let work = known.map(|_| work(self.writer(&call.origin), call));
+        async move { work?.await }.boxed()
+    }
+}
+
+impl QueuesFront for Front {
+    fn enqueue(
+        &self,
+        request: message::EnqueueRequest,
+        call: Call,
+    ) -> Reply<message::EnqueueResponse> {
+        self.authenticated(call, |client, call| async move {
+            let (numbered, delay) =
+                (request.attempt.map(attempt), Duration::from_millis(request.delay_ms));
+            let id =
+                client.enqueue(numbered, &request.queue, request.value, delay, call.left()).await?;
+            Ok(message::EnqueueResponse { id: id.to_string() })
+        })
+    }
+
+    fn claim(&self, request: message::ClaimRequest, call: Call) -> Reply<message::ClaimResponse> {
+        self.authenticated(call, |client, call| async move {
+            let options = ClaimOptions {
+                // The last try needs time too.
+                wait: Some(Duration::from_millis(request.wait_ms).min(call.left().mul_f32(0.8))),
+                ttl: claim_ttl(request.ttl_ms)?,
+                max_attempts: match request.max_attempts {
+                    0 => ClaimOptions::default().max_attempts,
+                    given => given,
+                },
+                manual_renewal: true,
+            };
+            let Some(job) = client.claim(&request.queue, options, call.left()).await? else {
+                return Ok(message::ClaimResponse::default());
+            };
+            call.room.grow(job.value.len())?;
+            let Claim { id, token, attempts, last, .. } = job.claim;
+            let (queue, id) = (request.queue, id.to_string());
+            Ok(message::ClaimResponse {
+                claim: Some(message::JobClaim { queue, id, token, attempts, last }),
+                value: job.value,
+                remaining_ms: job.holder.detach().as_millis() as u64,
+            })
+        })
+    }
+
+    fn renew_claim(
+        &self,
+        request: message::RenewClaimRequest,
+        call: Call,
+    ) -> Reply<message::RenewClaimResponse> {
+        self.authenticated(call, |client, call| async move {
+            client
+                .renew_claim(&claim(request.claim)?, claim_ttl(request.ttl_ms)?, call.left())
+                .await?;
+            Ok(message::RenewClaimResponse {})
+        })
+    }
+
+    fn ack(&self, request: message::AckRequest, call: Call) -> Reply<message::AckResponse> {
+        self.authenticated(call, |client, call| async move {
+            let (numbered, claim) = (request.attempt.map(attempt), claim(request.claim)?);
+            let part = Part::new([], claim.deletes());
+            client.commit_fenced(numbered, part, Some(claim.fence()), call.left()).await?;
+            Ok(message::AckResponse {})
+        })
+    }
+
+    fn retry(&self, request: message::RetryRequest, call: Call) -> Reply<message::RetryResponse> {
+        self.authenticated(call, |client, call| async move {
+            let delay = Duration::from_millis(request.delay_ms);
+            client.retry_job(&claim(request.claim)?, delay, call.left()).await?;
+            Ok(message::RetryResponse {})
+        })
+    }
+
+    fn commit_jobs(
+        &self,
+        request: message::CommitJobsRequest,
+        call: Call,
+    ) -> Reply<message::CommitJobsResponse> {
+        self.authenticated(call, |client, call| async move {
+            let default = if request.keep_ttl { Expiry::Keep } else { Expiry::Never };
+            let part = expiring_part(&request.checks, request.writes, default)?;
+            let acks = request.acks.into_iter().map(Some).map(claim).collect::<Result<Vec<_>>>()?;
+            let jobs = (request.jobs.into_iter())
+                .map(|job| (job.queue, job.value, Duration::from_millis(job.delay_ms)))
+                .collect();
+            let (numbered, fence) = (request.attempt.map(attempt), request.fence.map(fence));
+            let (outcomes, ids) =
+                client.commit_jobs(numbered, part, fence, &acks, jobs, call.left()).await?;
+            Ok(message::CommitJobsResponse {
+                results: outcomes.into_iter().map(Ok).map(write_result).collect(),
+                ids: ids.iter().map(ToString::to_string).collect(),
+            })
+        })
+    }
+
+    fn get_queue_stats(
+        &self,
+        request: message::GetQueueStatsRequest,
+        call: Call,
+    ) -> Reply<message::GetQueueStatsResponse> {
+        self.authenticated(call, |client, call| async move {
+            let QueueStats { ready, delayed, claimed, dead, oldest_age } =
+                client.queue_stats(&request.queue, call.left()).await?;
+            let oldest_age_ms = convert::millis(oldest_age);
+            Ok(message::GetQueueStatsResponse { ready, delayed, claimed, dead, oldest_age_ms })
+        })
+    }
+
+    fn list_dead_jobs(
+        &self,
+        request: message::ListDeadJobsRequest,
+        call: Call,
+    ) -> Reply<message::ListDeadJobsResponse> {
+        let (client, _) = self.metered(&call, VALUES_BYTES);
+        self.authenticated(call, |_, call| async move {
+            let limit = if request.limit == 0 { DEAD_JOBS } else { request.limit };
+            let jobs = client.dead_jobs(&request.queue, limit, call.left()).await?.into_iter();
+            let jobs = jobs.map(|DeadJob { id, value, attempts }| message::DeadJob {
+                id,
+                value,
+                attempts,
+            });
+            Ok(message::ListDeadJobsResponse { jobs: jobs.collect() })
+        })
+    }
+
+    fn requeue_job(&self, request: message::JobRequest, call: Call) -> Reply<message::JobResponse> {
+        self.authenticated(call, |client, call| async move {
+            let found = client.requeue_job(&request.queue, &request.id, call.left()).await?;
+            Ok(message::JobResponse { found })
+        })
+    }
+
+    fn delete_job(&self, request: message::JobRequest, call: Call) -> Reply<message::JobResponse> {
+        self.authenticated(call, |client, call| async move {
+            let found = client.delete_job(&request.queue, &request.id, call.left()).await?;
+            Ok(message::JobResponse { found })
+        })
+    }
+}
