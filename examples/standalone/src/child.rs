@@ -1,4 +1,4 @@
-//! The child process of `distkv lock`: starts, signals and terminates it.
+//! The child process of `distkv lock` and `distkv queue run`: starts, signals and terminates it.
 //!
 //! The child stays in the process group of its parent, so that it can use the terminal. Its descendants are found
 //! through `/proc` instead; this process is a subreaper, so that orphans remain among them.

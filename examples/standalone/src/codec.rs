@@ -206,6 +206,17 @@ impl Object {
     }
 }
 
+/// Adds bytes to a JSON object: as the field `name` if they are UTF-8, and otherwise as `name_base64`.
+pub fn with_bytes(mut object: serde_json::Value, name: &str, bytes: &[u8]) -> serde_json::Value {
+    if let Some(fields) = object.as_object_mut() {
+        match texts(bytes) {
+            (Some(text), _) => fields.insert(name.into(), text.into()),
+            (None, base64) => fields.insert(format!("{name}_base64"), base64.into()),
+        };
+    }
+    object
+}
+
 /// Bytes as text, or else in base64.
 fn texts(bytes: &[u8]) -> (Option<String>, Option<String>) {
     match str::from_utf8(bytes) {

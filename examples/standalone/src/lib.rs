@@ -9,7 +9,7 @@
 //!
 //! Guarantees for scripts: stdout carries only results. Errors go to stderr as `error: Kind: message`. The exit
 //! status is 0 for success, 1 for an error or an absent key, and 2 for a usage error. Closing the pipe during a
-//! long result is not an error. `lock` exits with the status of its command.
+//! long result is not an error. `lock` and `queue run` exit with the status of their command.
 
 mod args;
 mod bulk;
@@ -83,6 +83,19 @@ enum Command {
     /// lock. It is 1 if the lock was not acquired or may have been lost, 126 if COMMAND cannot be run, and 127 if
     /// it is not found.
     Lock(commands::data::lock::Lock),
+    /// Add, run and inspect the jobs of a queue.
+    #[command(subcommand)]
+    Queue(commands::data::queue::Queue),
+    /// Keep related keys in one partition.
+    ///
+    /// The last byte of PREFIX separates segments. After `colocate user/ --segments 1`, everything under user/7/ is
+    /// a group, and a scan, count, watch or transaction within it involves one partition. Needs the admin role, and
+    /// a prefix that has no keys and overlaps no other rule. The rule is permanent, and repeating it succeeds.
+    Colocate(commands::data::colocate::Colocate),
+    /// Print the rules that `colocate` has declared, oldest first.
+    ///
+    /// Each line is PREFIX TAB SEGMENTS, escaped as by `scan`.
+    Colocations(commands::data::colocate::Colocations),
     /// Apply writes atomically if all checks hold.
     ///
     /// Checks and writes can be repeated, and writes are applied in command-line order. Prints a line per write:
@@ -119,7 +132,8 @@ enum Command {
     /// acknowledged offset, from which --resume continues an interrupted load. At an invalid record, the command
     /// loads all earlier ones and fails with the line number; fix the line and use --resume.
     ///
-    /// A key with ttl_ms expires that long after it is loaded.
+    /// A key with ttl_ms expires that long after it is loaded. The jobs in a dump return to their queues. A dump has
+    /// no rules for key groups, so run `colocate` before loading it.
     Load(commands::data::load::Load),
     /// Write a backup of the whole cluster at one instant, with its users and roles.
     ///
@@ -226,6 +240,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> u8 {
         Command::Ttl(ttl) => ttl.run(),
         Command::Watch(watch) => watch.run(),
         Command::Lock(lock) => return finish(lock.run()),
+        Command::Queue(queue) => return finish(queue.run()),
+        Command::Colocate(colocate) => colocate.run(),
+        Command::Colocations(colocations) => colocations.run(),
         Command::Commit(commit) => commit.run(),
         Command::Increment(increment) => increment.run(),
         Command::Count(count) => count.run(),

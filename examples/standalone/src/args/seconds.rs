@@ -37,3 +37,12 @@ pub fn parse(text: &str) -> Result<f64, String> {
         format!("`{text}` is not a number of seconds or a duration such as 250ms, 5s or 2h")
     })
 }
+
+/// Parses a duration that may be zero.
+///
+/// # Errors
+/// If the text is not a duration, or is negative.
+pub fn delay(text: &str) -> Result<Duration, String> {
+    Duration::try_from_secs_f64(parse(text)?)
+        .map_err(|_| "delay is out of range (0 to 100 years)".into())
+}

@@ -11,4 +11,5 @@ mod holder_record;
 pub(super) mod lease;
 pub(super) mod lock;
 pub(super) mod queue;
+mod queue_import;
 pub(super) mod watch;

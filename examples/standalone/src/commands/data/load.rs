@@ -7,10 +7,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use kvcore::api::{Error, Kind, Result};
+use kvcore::api::{CallOptions, Client, Error, Kind, Result};
 use serde::Serialize;
 
-use crate::args::endpoints::Target;
+use crate::args::endpoints::{Target, retry};
 use crate::args::path;
 use crate::bulk::batches::Batches;
 use crate::bulk::checkpoint::{Place, Progress};
@@ -79,7 +79,9 @@ impl Load {
         let (client, _) = self.target.connect()?;
         let bar = progress_bar::bytes("loading", bytes)?;
         let mut loader = Loader {
-            batches: Batches::new(client, start),
+            batches: Batches::new(client.clone(), start),
+            client,
+            has_seen_jobs: false,
             batch: Batch::default(),
             batch_records: self.batch.into(),
             progress,
@@ -181,6 +183,8 @@ impl Batch {
 /// array determines how the later ones are read.
 struct Loader<'a> {
     batches: Batches,
+    client: Client,
+    has_seen_jobs: bool,
     batch: Batch,
     batch_records: usize,
     progress: Option<Progress>,
@@ -195,10 +199,31 @@ impl Loader<'_> {
     fn send(&mut self) -> Result<()> {
         let Batch { records, end, .. } = std::mem::take(&mut self.batch);
         if !records.is_empty() {
+            self.prepare_jobs(&records)?;
             self.batches.send(records, end)?;
         }
         let acknowledged = self.batches.acknowledged();
         self.progress.as_mut().map_or(Ok(()), |progress| progress.note(acknowledged))
+    }
+
+    /// Declares the rule for queues before the first job is written: that needs an empty prefix.
+    fn prepare_jobs(&mut self, records: &[Record]) -> Result<()> {
+        let Some(queue) = records.iter().find_map(|record| Client::queue_of_key(&record.key))
+        else {
+            return Ok(());
+        };
+        // Jobs become ready in the order of their writes, and a consumer discards one whose value is still missing.
+        self.batches.finish()?;
+        if std::mem::replace(&mut self.has_seen_jobs, true) {
+            return Ok(());
+        }
+        match retry(|| self.client.declare_queues(queue.clone(), CallOptions::default()).wait()) {
+            Err(error) if !error.kind().retryable() => {
+                self.warning(format!("jobs are loaded as ordinary keys: {error}"));
+                Ok(())
+            }
+            declared => declared,
+        }
     }
 
     fn finish(&mut self) -> Result<()> {

@@ -1,25 +1,19 @@
 //! `distkv lock`: runs a command while holding a lock.
 
 use std::ffi::OsString;
-use std::io;
-use std::process::Command;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use clap::Args;
-use kvcore::api::{self, Client, Error, Kind, LockOptions, Op, Result};
-use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+use kvcore::api::{self, Client, Error, Kind, LockOptions, Result};
 
 use super::kv::bytes;
+use super::supervisor::{self, Events};
 use crate::args::endpoints::Target;
 use crate::args::seconds::Seconds;
 use crate::args::{fence, ttl};
-use crate::child::{Child, signal_status};
+use crate::child::signal_status;
 use crate::output::report;
-use crate::signals::{Listener, Received};
-
-/// Pending wake-ups. When the queue is full, the main thread is about to check its state anyway.
-const WAKE_UPS: usize = 64;
+use crate::signals::Received;
 
 #[derive(Args)]
 pub struct Lock {
@@ -78,87 +72,17 @@ impl Lock {
 
     /// Runs the command and returns its status, or `None` if the lock may have been lost.
     fn supervise(&self, lock: &api::Lock, events: &Events) -> Option<u8> {
-        let lost = lock.lost();
-        events.wake_after(&lost);
         if lock.is_lost() {
             return None;
         }
-        let mut words = self.command.iter();
-        let program = words.next().cloned().unwrap_or_default();
-        let mut command = Command::new(&program);
+        let mut command = supervisor::command(&self.command);
         command
-            .args(words)
             .env("DISTKV_LOCK_TOKEN", lock.token().to_string())
             .env("DISTKV_LOCK_FENCE", fence::format(&self.name, lock.token()));
-        let mut child = match Child::spawn(&mut command) {
-            Ok(child) => child,
-            Err(cause) => {
-                let status = if cause.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
-                let error = Error::new(Kind::InvalidArgument, "cannot run the command")
-                    .with("program", program.display())
-                    .because(cause);
-                report::say(&format!("error: {}: {error}", error.kind()));
-                return Some(status);
-            }
-        };
-        loop {
-            if let Some(status) = child.status() {
-                return Some(status);
-            }
-            if lost.is_ready() {
-                child.terminate();
-                return None;
-            }
-            if let Some(signal) = events.next() {
-                child.forward(signal);
-            }
-        }
+        events.supervise(&mut command, &lock.lost())
     }
 
     fn conflict(&self, message: &str) -> Error {
         Error::new(Kind::Conflict, message).with("name", self.name.display())
-    }
-}
-
-/// Wakes the main thread for signals, exits of children and completed operations.
-struct Events {
-    sender: SyncSender<Option<Received>>,
-    receiver: Receiver<Option<Received>>,
-    _listener: Listener,
-}
-
-impl Events {
-    fn start() -> Result<Events> {
-        let (sender, receiver) = sync_channel(WAKE_UPS);
-        let signals = sender.clone();
-        let listener = Listener::start(&[SIGINT, SIGTERM, SIGCHLD], move |signal| {
-            // Unlike a wake-up, a signal may not be dropped.
-            signals.send((signal.number != SIGCHLD).then_some(signal)).unwrap_or_default();
-        })?;
-        Ok(Events { sender, receiver, _listener: listener })
-    }
-
-    fn wake_after<T: Send + 'static>(&self, operation: &Op<T>) {
-        let sender = self.sender.clone();
-        operation.on_ready(move || sender.try_send(None).unwrap_or_default());
-    }
-
-    /// Blocks until something happens, and returns it if it is SIGINT or SIGTERM.
-    fn next(&self) -> Option<Received> {
-        self.receiver.recv().ok().flatten()
-    }
-
-    /// The result of an operation, or the signal for which it was cancelled.
-    fn wait<T: Send + 'static>(&self, operation: Op<T>) -> Result<Result<T, Received>> {
-        self.wake_after(&operation);
-        loop {
-            if let Some(signal) = self.next() {
-                operation.cancel();
-                return Ok(Err(signal));
-            }
-            if let Some(result) = operation.take() {
-                return result.map(Ok);
-            }
-        }
     }
 }

@@ -60,6 +60,6 @@ impl Ttl {
 }
 
 /// Seconds with at most three decimal places.
-fn seconds(time: Duration) -> f64 {
+pub fn seconds(time: Duration) -> f64 {
     time.as_nanos().div_ceil(1_000_000) as f64 / 1000.0
 }

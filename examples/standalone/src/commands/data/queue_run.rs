@@ -1,0 +1,93 @@
+//! `distkv queue run`: runs a command for one job.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use clap::Args;
+use kvcore::api::{ClaimOptions, Error, Job, Kind, Result};
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use super::kv::bytes;
+use super::supervisor::{self, Events};
+use crate::args::endpoints::Target;
+use crate::args::seconds::{self, Seconds};
+use crate::args::ttl;
+use crate::child::signal_status;
+use crate::output::report;
+
+#[derive(Args)]
+pub struct Run {
+    /// The name of the queue
+    name: OsString,
+    /// Time after which the claim expires if this process stops renewing it; at least 100ms
+    #[arg(long, value_name = "DURATION", default_value = "30", value_parser = ttl::parse, allow_hyphen_values = true)]
+    ttl: Duration,
+    /// Fail if no job is ready within this time [default: no limit]
+    #[arg(long, value_name = "DURATION", allow_negative_numbers = true)]
+    wait: Option<Seconds>,
+    /// Fail at once if no job is ready
+    #[arg(long = "try", conflicts_with = "wait")]
+    try_once: bool,
+    /// A job that was claimed this often and not acknowledged goes to the dead-letter list
+    #[arg(long, value_name = "N", default_value_t = ClaimOptions::default().max_attempts)]
+    max_attempts: u32,
+    /// Time after which a failed job becomes ready again
+    #[arg(long, value_name = "DURATION", default_value = "0", value_parser = seconds::delay, allow_hyphen_values = true)]
+    retry_delay: Duration,
+    #[command(flatten)]
+    target: Target,
+    /// The program and its arguments, after `--`
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+impl Run {
+    /// Claims a job, runs the command, and acknowledges or retries the job. Returns the exit status.
+    ///
+    /// # Errors
+    /// `NotFound` if no job was ready; `Conflict` if the claim may have been lost; those of claiming and acknowledging.
+    pub fn run(self) -> Result<u8> {
+        let (client, _) = self.target.connect()?;
+        let events = Events::start()?;
+        let mut options = ClaimOptions::default();
+        options.wait =
+            if self.try_once { Some(Duration::ZERO) } else { self.wait.map(Duration::from) };
+        (options.ttl, options.max_attempts) = (self.ttl, self.max_attempts);
+        let status = match events.wait(client.claim(bytes(self.name.clone()), options))? {
+            Ok(Some(job)) => {
+                self.process(&job, &events).map_err(|error| error.with("job", job.id()))
+            }
+            Ok(None) => Err(Error::new(Kind::NotFound, "no job is ready")),
+            Err(signal) => Ok(signal_status(signal.number)),
+        };
+        status.map_err(|error| error.with("queue", self.name.display()))
+    }
+
+    fn process(&self, job: &Job, events: &Events) -> Result<u8> {
+        let mut command = supervisor::command(&self.command);
+        command
+            .stdin(input(job.value())?)
+            .env("DISTKV_JOB_ID", job.id())
+            .env("DISTKV_JOB_ATTEMPTS", job.attempts().to_string());
+        let status = if job.is_lost() { None } else { events.supervise(&mut command, &job.lost()) };
+        let status = status.ok_or_else(|| {
+            Error::new(Kind::Conflict, "the claim may have been lost before the command finished")
+        })?;
+        if status == 0 {
+            job.ack().wait()?;
+        } else if let Err(error) = job.retry(self.retry_delay).wait() {
+            report::say(&format!("warning: the job was not returned to its queue: {error}"));
+        }
+        Ok(status)
+    }
+}
+
+/// A file in memory. Writing to a pipe would block if the command did not read it.
+fn input(value: &[u8]) -> io::Result<File> {
+    let file = File::from(memfd_create("job", MemfdFlags::CLOEXEC)?);
+    file.write_all_at(value, 0)?;
+    Ok(file)
+}

@@ -1,0 +1,94 @@
+//! Runs a command for as long as a lock or the claim of a job is held.
+
+use std::ffi::OsString;
+use std::io;
+use std::process::Command;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+
+use kvcore::api::{Error, Kind, Op, Result};
+use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
+
+use crate::child::Child;
+use crate::output::report;
+use crate::signals::{Listener, Received};
+
+/// Pending wake-ups. When the queue is full, the main thread is about to check its state anyway.
+const WAKE_UPS: usize = 64;
+
+/// The command for a program and its arguments.
+pub fn command(words: &[OsString]) -> Command {
+    let mut command = Command::new(words.first().cloned().unwrap_or_default());
+    command.args(words.iter().skip(1));
+    command
+}
+
+/// Wakes the main thread for signals, exits of children and completed operations.
+pub struct Events {
+    sender: SyncSender<Option<Received>>,
+    receiver: Receiver<Option<Received>>,
+    _listener: Listener,
+}
+
+impl Events {
+    pub fn start() -> Result<Events> {
+        let (sender, receiver) = sync_channel(WAKE_UPS);
+        let signals = sender.clone();
+        let listener = Listener::start(&[SIGINT, SIGTERM, SIGCHLD], move |signal| {
+            // Unlike a wake-up, a signal may not be dropped.
+            signals.send((signal.number != SIGCHLD).then_some(signal)).unwrap_or_default();
+        })?;
+        Ok(Events { sender, receiver, _listener: listener })
+    }
+
+    fn wake_after<T: Send + 'static>(&self, operation: &Op<T>) {
+        let sender = self.sender.clone();
+        operation.on_ready(move || sender.try_send(None).unwrap_or_default());
+    }
+
+    /// Blocks until something happens, and returns it if it is SIGINT or SIGTERM.
+    fn next(&self) -> Option<Received> {
+        self.receiver.recv().ok().flatten()
+    }
+
+    /// The result of an operation, or the signal for which it was cancelled.
+    pub fn wait<T: Send + 'static>(&self, operation: Op<T>) -> Result<Result<T, Received>> {
+        self.wake_after(&operation);
+        loop {
+            if let Some(signal) = self.next() {
+                operation.cancel();
+                return Ok(Err(signal));
+            }
+            if let Some(result) = operation.take() {
+                return result.map(Ok);
+            }
+        }
+    }
+
+    /// Runs the command and returns its status. If `lost` completes first, terminates it and returns `None`.
+    pub fn supervise(&self, command: &mut Command, lost: &Op<()>) -> Option<u8> {
+        self.wake_after(lost);
+        let mut child = match Child::spawn(command) {
+            Ok(child) => child,
+            Err(cause) => {
+                let status = if cause.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+                let error = Error::new(Kind::InvalidArgument, "cannot run the command")
+                    .with("program", command.get_program().display())
+                    .because(cause);
+                report::say(&format!("error: {}: {error}", error.kind()));
+                return Some(status);
+            }
+        };
+        loop {
+            if let Some(status) = child.status() {
+                return Some(status);
+            }
+            if lost.is_ready() {
+                child.terminate();
+                return None;
+            }
+            if let Some(signal) = self.next() {
+                child.forward(signal);
+            }
+        }
+    }
+}

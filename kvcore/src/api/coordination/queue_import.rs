@@ -1,0 +1,34 @@
+//! For programs that write the keys of jobs directly, as `distkv load` does.
+
+use bytes::Bytes;
+
+use crate::api::client::Client;
+use crate::api::config::options::CallOptions;
+use crate::api::execution::op::Op;
+use crate::types::key_groups::QUEUES;
+use crate::types::queue::{JobId, queue_prefix};
+
+impl Client {
+    /// The name of the queue, if this is the key of a job's value or state.
+    #[doc(hidden)]
+    pub fn queue_of_key(key: &[u8]) -> Option<Bytes> {
+        let mut segments = key.strip_prefix(QUEUES)?.split(|byte| *byte == b'/');
+        let (name, id) = (segments.next()?, str::from_utf8(segments.next_back()?).ok()?);
+        let (queue, id) = (queue_prefix(name).ok()?, JobId::parse(id).ok()?);
+        (id.value_key(&queue) == key || id.state_key(&queue) == key)
+            .then(|| Bytes::copy_from_slice(name))
+    }
+
+    /// Declares the rule for all queues, with the caller's permission on this one. Without the rule, the keys of jobs
+    /// are ordinary ones.
+    ///
+    /// # Errors
+    /// As [`enqueue`](Client::enqueue).
+    #[doc(hidden)]
+    pub fn declare_queues(&self, queue: Bytes, options: CallOptions) -> Op<()> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            client.declare_queues(queue_prefix(&queue)?, timeout).await
+        })
+    }
+}
