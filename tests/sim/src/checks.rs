@@ -31,11 +31,17 @@ pub fn linearizable(seen: &[Seen]) -> Result<(), String> {
 
 /// Judges the revisions that writes were given: each once, later ones larger, and in the end as many as there were
 /// writes. `last` is what each partition has come to. Where transactions write too, it has no upper bound.
+/// Nor has it unless the counters are `exact`: declaring a key group raises them.
 /// In a root that has `split`, revisions are still unique, but are ordered only for each key.
 ///
 /// # Errors
 /// What was applied twice, or not at all.
-pub fn once(seen: &[Seen], last: &[u64], split: &dyn Fn(usize) -> bool) -> Result<(), String> {
+pub fn once(
+    seen: &[Seen],
+    last: &[u64],
+    exact: bool,
+    split: &dyn Fn(usize) -> bool,
+) -> Result<(), String> {
     for (partition, last) in last.iter().enumerate() {
         let here: Vec<&Seen> = seen.iter().filter(|one| one.partition == partition).collect();
         let mut told = BTreeSet::new();
@@ -61,7 +67,8 @@ pub fn once(seen: &[Seen], last: &[u64], split: &dyn Fn(usize) -> bool) -> Resul
         };
         let open = |one: &&&Seen| one.operation.returned.is_none();
         let (sure, open) = (here.iter().filter(applied).count(), here.iter().filter(open).count());
-        let most = if partition == PLAIN_PARTITION { (sure + open) as u64 } else { u64::MAX };
+        let most =
+            if exact && partition == PLAIN_PARTITION { (sure + open) as u64 } else { u64::MAX };
         if !(sure as u64..=most).contains(last) {
             return Err(format!(
                 "partition {partition} counts {last} changes: {sure} were acknowledged, {open} left open"
@@ -233,13 +240,13 @@ mod tests {
     fn a_write_that_was_applied_twice_or_never_is_found() {
         let seen = [put(1, Some(1)), put(3, None), put(5, Some(3))];
         let with_transactions = seen.map(|one| Seen { partition: 0, ..one });
-        assert_eq!(once(&with_transactions, &[9], &|_| false), Ok(()));
-        assert!(once(&with_transactions, &[1], &|_| false).is_err());
-        let after_split = |seen: &[Seen]| once(seen, &[0; PARTITIONS as usize], &|_| true);
+        assert_eq!(once(&with_transactions, &[9], true, &|_| false), Ok(()));
+        assert!(once(&with_transactions, &[1], true, &|_| false).is_err());
+        let after_split = |seen: &[Seen]| once(seen, &[0; PARTITIONS as usize], true, &|_| true);
         assert_eq!(after_split(&seen), Ok(()));
         assert!(after_split(&[put(1, Some(4)), put(3, Some(2))]).is_err());
         let once = |seen: &[Seen], last: &[u64; 1]| {
-            once(seen, &[last[0]; PARTITIONS as usize], &|_| false)
+            once(seen, &[last[0]; PARTITIONS as usize], true, &|_| false)
         };
         assert_eq!(once(&seen, &[3]), Ok(()));
         assert_eq!(once(&seen, &[2]), Ok(()), "nobody knows of the second one");

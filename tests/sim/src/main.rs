@@ -12,6 +12,7 @@ mod checks;
 mod clients;
 mod coordination;
 mod faults;
+mod groups;
 mod machine;
 mod nodes;
 mod partial;

@@ -103,6 +103,7 @@ struct Sum {
     faults: BTreeMap<String, u64>,
     transactions: BTreeMap<String, u64>,
     coordination: BTreeMap<String, u64>,
+    groups: BTreeMap<String, u64>,
     backups: BTreeMap<String, u64>,
     failed: BTreeSet<u64>,
     /// The hashes of all stories.
@@ -127,6 +128,9 @@ impl Sum {
                 }
                 for (what, count) in told.coordination {
                     *self.coordination.entry(what).or_default() += count;
+                }
+                for (what, count) in told.groups {
+                    *self.groups.entry(what).or_default() += count;
                 }
                 for (what, count) in told.backups {
                     *self.backups.entry(what).or_default() += count;
@@ -207,6 +211,7 @@ impl std::fmt::Display for Sum {
             ("faults", &self.faults),
             ("transactions", &self.transactions),
             ("coordination", &self.coordination),
+            ("key groups and queues", &self.groups),
             ("backups", &self.backups),
         ] {
             let counts = counts.iter().map(|(kind, count)| format!("{kind} {count}"));

@@ -23,8 +23,9 @@ pub struct Scaling {
     pub automatic: bool,
     /// Whether the replication factor may go below 3. Then no disk loses anything.
     pub few_replicas: bool,
-    /// Whether [`PLAIN_PARTITION`] stays whole, so that the checks that need one counter still run.
-    keeps_plain: bool,
+    /// Whether [`PLAIN_PARTITION`] stays whole and no declaration raises its revision counter, so that the checks that
+    /// need one exact counter still run.
+    pub keeps_plain: bool,
 }
 
 impl Scaling {

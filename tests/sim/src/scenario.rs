@@ -13,6 +13,7 @@ use crate::backups::{self, Backups};
 use crate::clients::{Callers, Seen, connect, keys, number};
 use crate::coordination::Coordination;
 use crate::faults::Trouble;
+use crate::groups::Groups;
 use crate::machine::{self, HostId};
 use crate::nodes::{PARTITIONS, Seat, address};
 use crate::retries::Retries;
@@ -46,6 +47,8 @@ pub struct Told {
     pub transactions: BTreeMap<String, u64>,
     /// What the coordination workloads did.
     pub coordination: BTreeMap<String, u64>,
+    /// What the workloads for key groups and queues did.
+    pub groups: BTreeMap<String, u64>,
     /// Backups by outcome, and restores.
     pub backups: BTreeMap<String, u64>,
     /// What was wrong.
@@ -84,6 +87,7 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
 
     let scaling = Scaling::of(seed, options.hosts);
     wait(RECOVERY, || scaling.configure(&client))?;
+    let groups = Groups::start(&endpoints, &seats, seed, scaling)?;
     let batches = Batches::start(&endpoints, seed);
     let retries = Retries::start(&endpoints);
     let mut coordination = Coordination::start(&endpoints, &seats, seed);
@@ -106,6 +110,7 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     trouble.end(&mut seats);
     transactions.stop();
     backups.stop();
+    groups.stop();
     told.faults.clone_from(&trouble.counts);
     let recovered = wait(RECOVERY, || {
         trouble.end(&mut seats);
@@ -150,12 +155,13 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     told.coordination = coordination.counts();
     coordinated?;
     transactions.check(&client)?;
+    told.groups = groups.check(&client)?;
     let last = look_again(&client, &mut seen)?;
     checks::linearizable(&seen)?;
     let layout =
         client.scaling(CallOptions::default()).wait().map_err(|error| error.to_string())?;
     let split = |root: usize| layout.partitions.iter().all(|it| usize::from(it.partition) != root);
-    checks::once(&seen, &last, &split)?;
+    checks::once(&seen, &last, scaling.keeps_plain, &split)?;
     *told.faults.entry("(completed splits)".into()).or_default() +=
         (layout.partitions.len() - usize::from(PARTITIONS)) as u64;
     // Only in some seeds, because waiting for views to expire prolongs the run.

@@ -63,10 +63,13 @@ fn compare(backup: &Backup, client: &Client) -> Result<(), String> {
     }
     Bank::balances(found.iter().map(|(key, (value, _))| (key, value)))?;
     for (key, stored) in &backup.records {
+        // When the delay or the claim of a job expires, its state is rewritten instead of deleted.
+        let is_job = key.starts_with(b"_queues/");
         match found.remove(key) {
             Some((value, revision)) if value == stored.value && revision == stored.revision => {}
+            Some((_, revision)) if stored.expires && is_job && revision > backup.info.revision => {}
             Some(_) => return Err(format!("{key:?} has another value or revision")),
-            None if stored.expires => {}
+            None if stored.expires && !is_job => {}
             None => return Err(format!("{key:?} is missing")),
         }
     }

@@ -28,6 +28,7 @@ use rand::rngs::SmallRng;
 
 use self::caller::decode;
 use self::history::{History, Lifetime, State};
+pub use self::lifetimes::earliest_expiry;
 use crate::nodes::{NodeHandle, Seat};
 use crate::scenario::wait;
 use crate::transactions::{LIMIT, Outcome, text, under};
