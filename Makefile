@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
@@ -256,6 +256,8 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant UnresolvedCut
 	$(SIM) --seeds 200 --plant ServingParent
 	$(SIM) --seeds 200 --plant UninheritedSessions
+	$(SIM) --seeds 200 --plant SkippedFence
+	$(SIM) --seeds 200 --plant JobClaimedTwice
 	$(SIM) --seeds 200 --plant IgnoredStall
 	$(SIM) --seeds 200 --plant IgnoredZones
 	$(SIM) --seeds 200 --plant NoLeaderBackoff
@@ -402,6 +404,13 @@ bench-isolation: $(BINARY) ## measure a light user beside each kind of misbehavi
 
 bench-transactions: $(BINARY) ## compare two-key transactions with etcd's (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
+
+bench-groups: $(BINARY) ## compare transactions and scans within a key group with etcd's (ETCD_BIN or PATH; 4 minutes)
+	$(COMPARE) --loads group-commits,group-transfers --in-flight 1,256 --seconds 3 --warm-up 0.5 --rounds 2
+	$(COMPARE) --loads group-scans --in-flight 1 --clients 64 --seconds 3 --warm-up 0.5 --rounds 2
+
+bench-queues: $(BINARY) ## check the targets for 8 consumers, and for claims with a million jobs waiting or done (2 minutes)
+	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) queues
 
 bench-coordination: PARTS ?= latency handover fanout idle expiry
 bench-coordination: $(BINARY) ## compare watches and locks with etcd's, and measure idle watches and mass expiry (8 minutes): PARTS="latency handover fanout idle expiry"

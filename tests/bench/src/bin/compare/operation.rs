@@ -21,6 +21,10 @@ const KEY_BYTES: usize = 100;
 /// How many digits a key begins with.
 const DIGITS: usize = 12;
 
+/// The prefix of grouped keys. One segment after it names the group.
+pub const GROUPS: &str = "g/";
+const GROUP_KEYS: u64 = 100;
+
 /// One call, as every system has it.
 #[derive(Clone, Debug)]
 pub enum Operation {
@@ -48,6 +52,8 @@ pub struct Data {
     pub inserted: Cell<u64>,
     /// Those whose leader is in this process.
     pub near: Vec<u64>,
+    /// Whether the keys form groups, and each pair or range of keys is within one.
+    pub grouped: bool,
     seed: Cell<u64>,
     noise: Bytes,
     popular: Zipf,
@@ -59,7 +65,16 @@ impl Data {
         SmallRng::seed_from_u64(7).fill_bytes(&mut noise);
         let (inserted, noise) = (Cell::new(keys), noise.into());
         let popular = Zipf::new(keys);
-        Data { keys, value_bytes, inserted, near: Vec::new(), seed: Cell::new(0), noise, popular }
+        Data {
+            keys,
+            value_bytes,
+            inserted,
+            near: Vec::new(),
+            grouped: false,
+            seed: Cell::new(0),
+            noise,
+            popular,
+        }
     }
 
     /// A new seed for each caller. With a repeated seed a load would access exactly the keys that
@@ -73,7 +88,11 @@ impl Data {
         let rest = KEY_BYTES - DIGITS;
         let from = scattered(nth, (NOISE - rest) as u64) as usize;
         let mut key = Vec::with_capacity(KEY_BYTES);
-        write!(key, "{nth:0DIGITS$}").expect("there is room");
+        let written = match self.grouped {
+            true => write!(key, "{GROUPS}{:07}/{:02}", nth / GROUP_KEYS, nth % GROUP_KEYS),
+            false => write!(key, "{nth:0DIGITS$}"),
+        };
+        written.expect("there is room");
         key.extend_from_slice(&self.noise[from..from + rest]);
         key.into()
     }
@@ -84,8 +103,16 @@ impl Data {
 
     /// Two different keys, each uniformly at random.
     pub fn two_keys(&self, chance: &mut SmallRng) -> [Bytes; 2] {
-        let first = chance.random_range(0..self.keys);
-        [first, (first + chance.random_range(1..self.keys)) % self.keys].map(|nth| self.key(nth))
+        let (base, keys) = match self.grouped {
+            true => (self.any_group(chance) * GROUP_KEYS, GROUP_KEYS),
+            false => (0, self.keys),
+        };
+        let first = chance.random_range(0..keys);
+        [first, (first + chance.random_range(1..keys)) % keys].map(|nth| self.key(base + nth))
+    }
+
+    fn any_group(&self, chance: &mut SmallRng) -> u64 {
+        chance.random_range(0..self.keys / GROUP_KEYS)
     }
 
     /// A key that this process can answer for at once.
@@ -108,8 +135,12 @@ impl Data {
         scattered(self.popular.sample(chance), self.keys)
     }
 
-    /// Where so many keys begin and end, the first of them at random.
+    /// Where so many keys begin and end, the first of them at random. With groups, the range is one whole group.
     pub fn any_range(&self, count: u64, chance: &mut SmallRng) -> (Bytes, Bytes) {
+        if self.grouped {
+            let group = self.any_group(chance);
+            return ['/', '0'].map(|last| Bytes::from(format!("{GROUPS}{group:07}{last}"))).into();
+        }
         range(chance.random_range(0..self.keys), count)
     }
 

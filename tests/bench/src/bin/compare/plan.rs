@@ -51,7 +51,9 @@ impl Plan {
     /// The keys and values of a workload.
     pub fn data(&self, workload: &Workload) -> Data {
         let keys = if workload.value_bytes == VALUE_BYTES { self.keys } else { LARGE_KEYS };
-        Data::new(keys, workload.value_bytes)
+        let mut data = Data::new(keys, workload.value_bytes);
+        data.grouped = workload.grouped;
+        data
     }
 
     /// Whether `--loads` selects a workload.

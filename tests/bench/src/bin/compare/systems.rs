@@ -12,7 +12,7 @@ use crate::etcd::Members;
 use crate::figures::Figure;
 use crate::grpc::{Plain, channel};
 use crate::load::{Driver, Load, Pace};
-use crate::operation::{Data, Operation};
+use crate::operation::{Data, GROUPS, Operation};
 use crate::plan::{Plan, fill};
 use crate::usage::{wait_idle, wait_settled};
 use crate::workload::{System, Workload};
@@ -68,6 +68,9 @@ impl<'a> Deployment<'a> {
                 let cluster = Cluster::of(&stage, 3, &[]);
                 cluster.wait_even(TIMEOUT);
                 let client = patient(&cluster.endpoints());
+                if workload.grouped {
+                    client.colocate(GROUPS.into(), 1, CallOptions::default()).wait().unwrap();
+                }
                 runtime.block_on(fill(&data, 0, &client));
                 if !workload.work.writes() {
                     // The first scans have the write buffers flushed, which is part of the fill.

@@ -38,6 +38,8 @@ pub struct Workload {
     pub value_bytes: usize,
     /// The load on etcd that it is compared with: the same, if etcd has it.
     pub against: &'static str,
+    /// Whether each step stays within one key group. etcd gets the same keys.
+    pub grouped: bool,
     /// Who has it.
     systems: &'static [System],
 }
@@ -47,7 +49,7 @@ const ALL: &[System] = &[System::Distkv, System::Embedded, System::Grpc, System:
 const OURS: &[System] = &[System::Distkv, System::Embedded];
 
 const fn load(name: &'static str, work: Work, systems: &'static [System]) -> Workload {
-    Workload { name, work, value_bytes: VALUE_BYTES, against: name, systems }
+    Workload { name, work, value_bytes: VALUE_BYTES, against: name, grouped: false, systems }
 }
 
 /// All there are, in the order in which they come.
@@ -62,6 +64,9 @@ pub const WORKLOADS: &[Workload] = &[
     load("commits", Work::Commits, BOTH),
     load("transfers", Work::Transfers, BOTH),
     load("scans", Work::Scans, BOTH),
+    Workload { grouped: true, ..load("group-commits", Work::Commits, BOTH) },
+    Workload { grouped: true, ..load("group-transfers", Work::Transfers, BOTH) },
+    Workload { grouped: true, ..load("group-scans", Work::Scans, BOTH) },
     load("ycsb-a", Work::Mix(Mix::A), BOTH),
     load("ycsb-b", Work::Mix(Mix::B), BOTH),
     load("ycsb-c", Work::Mix(Mix::C), BOTH),

@@ -1,0 +1,145 @@
+//! Measures how a queue's throughput depends on its consumers, and the time of a claim on the jobs that wait or are done.
+//!
+//! The long queue and the short one are in separate clusters, so that they share no storage. They take turns.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout, clippy::indexing_slicing)]
+
+use std::process::ExitCode;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use bench::{Latencies, Verdict};
+use bytes::Bytes;
+use clap::Parser;
+use cluster::{Cluster, Stage, patient};
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use kvcore::api::{CallOptions, ClaimOptions, Client, Job, Transaction};
+use tokio::runtime::{Builder, Runtime};
+
+const QUEUE: Bytes = Bytes::from_static(b"jobs");
+const VALUE_BYTES: usize = 100;
+/// The jobs in the short queue.
+const FEW: usize = 1000;
+const CONSUMERS: usize = 8;
+/// The order in which two things are measured.
+const TURNS: [usize; 8] = [0, 1, 1, 0, 0, 1, 1, 0];
+/// Jobs per transaction while a queue is filled or emptied, and how many such transactions are in progress.
+const BATCH: usize = 100;
+const BATCHES: usize = 8;
+/// Two times count as equal up to this ratio.
+const NOISE: f64 = 1.25;
+
+/// Checks the performance targets of queues.
+#[derive(Parser)]
+struct CommandLine {
+    /// Jobs in the long queue
+    #[arg(long, default_value_t = 1_000_000)]
+    jobs: usize,
+    /// Jobs that each consumer takes in one turn
+    #[arg(long, default_value_t = 250)]
+    turn: usize,
+}
+
+fn main() -> ExitCode {
+    let CommandLine { jobs, turn } = CommandLine::parse();
+    let stages = [Stage::new(), Stage::new()];
+    let clusters = stages.each_ref().map(|stage| Cluster::of(stage, 3, &[]));
+    let clients = clusters.each_ref().map(|cluster| {
+        cluster.wait_even(Duration::from_secs(60));
+        patient(&cluster.endpoints())
+    });
+    let [short, long] = &clients;
+    let mut verdict = Verdict::default();
+    verdict.at_least("jobs/s of 8 consumers, over those of one", speedup(&clusters[1], turn), 2.0);
+
+    fill(short, FEW);
+    println!("{jobs} jobs enqueued in {:.1?}", fill(long, jobs));
+    let what = |state| format!("median claim with {jobs} jobs {state}, over that with {FEW}");
+    verdict.at_most(&what("waiting"), slowdown(&clients, turn), NOISE);
+
+    drain(short, FEW);
+    println!("{jobs} jobs claimed and acknowledged in {:.1?}", drain(long, jobs));
+    verdict.at_most(&what("done"), slowdown(&clients, turn), NOISE);
+    verdict.code()
+}
+
+/// The throughput of many consumers over that of one. Each has its own client, and works on one job at a time.
+fn speedup(cluster: &Cluster, turn: usize) -> f64 {
+    let clients = [(); CONSUMERS].map(|()| patient(&cluster.endpoints()));
+    let mut totals = [1, CONSUMERS].map(|consumers| (consumers, 0, Duration::ZERO));
+    for nth in TURNS {
+        let (consumers, jobs, time) = &mut totals[nth];
+        fill(&clients[0], *consumers * turn);
+        let begun = Instant::now();
+        block_on(join_all(clients[..*consumers].iter().map(async |client| {
+            for _ in 0..turn {
+                claim(client).await.ack().await.unwrap();
+            }
+        })));
+        *time += begun.elapsed();
+        *jobs += *consumers * turn;
+    }
+    let [one, many] = totals.map(|(_, jobs, time)| jobs as f64 / time.as_secs_f64());
+    println!("1 consumer: {one:.0} jobs/s; {CONSUMERS} consumers: {many:.0} jobs/s");
+    many / one
+}
+
+/// The median time of a claim in the second cluster over that in the first. Both queues keep their depth.
+fn slowdown(clients: &[Client; 2], turn: usize) -> f64 {
+    let mut times = <[Latencies; 2]>::default();
+    for nth in TURNS {
+        for _ in 0..turn {
+            fill(&clients[nth], 1);
+            let begun = Instant::now();
+            let job = block_on(claim(&clients[nth]));
+            times[nth].note(begun.elapsed());
+            job.ack().wait().unwrap();
+        }
+    }
+    for (name, times) in ["short", "long"].iter().zip(&times) {
+        let [p50, p99] = [0.5, 0.99].map(|part| times.quantile(part));
+        println!("a claim in the {name} queue: p50 {p50:.2?}, p99 {p99:.2?}");
+    }
+    times[1].quantile(0.5).div_duration_f64(times[0].quantile(0.5))
+}
+
+async fn claim(client: &Client) -> Job {
+    let mut options = ClaimOptions::default();
+    options.wait = Some(Duration::from_secs(30));
+    client.claim(QUEUE, options).await.unwrap().unwrap()
+}
+
+fn fill(client: &Client, jobs: usize) -> Duration {
+    in_batches(jobs, async |count| {
+        let enqueue = async |transaction: Transaction| {
+            (0..count).try_for_each(|_| {
+                let value = Bytes::from_owner(rand::random::<[u8; VALUE_BYTES]>());
+                transaction.enqueue(QUEUE, value, Duration::ZERO).map(drop)
+            })
+        };
+        client.transact_async(enqueue, CallOptions::default()).await.unwrap();
+    })
+}
+
+fn drain(client: &Client, jobs: usize) -> Duration {
+    in_batches(jobs, async |count| {
+        let jobs = join_all((0..count).map(|_| claim(client))).await;
+        let acknowledge =
+            async |transaction: Transaction| jobs.iter().try_for_each(|job| transaction.ack(job));
+        client.transact_async(acknowledge, CallOptions::default()).await.unwrap();
+    })
+}
+
+/// Calls a function with the size of each batch, and returns the total time.
+fn in_batches(jobs: usize, batch: impl AsyncFn(usize)) -> Duration {
+    let (begun, firsts) = (Instant::now(), stream::iter((0..jobs).step_by(BATCH)));
+    block_on(firsts.for_each_concurrent(BATCHES, |first| batch(BATCH.min(jobs - first))));
+    begun.elapsed()
+}
+
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    static RUNTIME: LazyLock<Runtime> =
+        LazyLock::new(|| Builder::new_current_thread().build().unwrap());
+    RUNTIME.block_on(future)
+}
