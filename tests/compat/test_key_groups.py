@@ -109,7 +109,7 @@ def test_key_groups_and_queues_need_level_9(release: Release, tmp_path: Path) ->
     with Cluster(tmp_path, 1) as cluster:
         cluster.bootstrap(release.binary)
         for command in commands:
-            refusal(cluster, NEW_BINARY, "Unsupported", *command)
+            assert "upgrade" in refusal(cluster, NEW_BINARY, "Unsupported", *command)
         cluster.nodes[0].stop()
         cluster.reopen(NEW_BINARY)
         for command in commands:

@@ -19,6 +19,7 @@ impl Client {
         let rule = Colocation { prefix, segments };
         rule.validate()?;
         // Repeating a rule needs no permission, so that a program can do it whenever it starts.
+        self.fetch_routes(timeout).await?;
         let known = self.layout(timeout).await?.rules.contains(&rule);
         if known {
             Ok(())
@@ -48,9 +49,8 @@ impl Client {
     /// Gives the cluster the rules of a backup. Another rule could merge keys with equal revisions into one partition.
     pub(super) async fn restore_rules(&self, rules: &Rules, timeout: Duration) -> Result<()> {
         // From the routes, which every version serves.
-        let routes: message::Routes =
-            self.ask(message::Route {}.into(), timeout).await?.try_into()?;
-        let known = convert::rules(&routes.rules);
+        self.fetch_routes(timeout).await?;
+        let known = self.layout(timeout).await?.rules;
         if let Some(other) = known.all().iter().find(|it| !rules.contains(it)) {
             return Err(other.invalid("the cluster has a key group that the backup lacks; restore into a new cluster, and keep clients away until it is restored"));
         }
@@ -65,7 +65,7 @@ impl Client {
 
     async fn exchange_rules(&self, subject: Option<Subject>, timeout: Duration) -> Result<Rules> {
         let answer: message::Colocated =
-            self.ask(message::Colocate { subject }.into(), timeout).await?.try_into()?;
+            self.ask_upgraded(message::Colocate { subject }.into(), timeout).await?.try_into()?;
         self.layout.learn_rules(&answer.rules);
         Ok(convert::rules(&answer.rules))
     }

@@ -212,12 +212,15 @@ impl Client {
     /// As [`ask`](Client::ask).
     pub(super) async fn layout(&self, timeout: Duration) -> Result<Layout> {
         if self.layout.get().is_none() {
-            let asked = self.ask(message::Route {}.into(), timeout);
-            let routes: message::Routes = Box::pin(asked).await?.try_into()?;
-            self.layout.learn_routes(&routes);
+            Box::pin(self.fetch_routes(timeout)).await?;
         }
         let unknown = || Error::new(Kind::Unavailable, "the node has not joined a cluster yet");
         self.layout.get().ok_or_else(unknown)
+    }
+
+    pub(super) async fn fetch_routes(&self, timeout: Duration) -> Result<()> {
+        self.layout.learn_routes(&self.ask(message::Route {}.into(), timeout).await?.try_into()?);
+        Ok(())
     }
 
     /// The partition of a key, where it matters who is asked.

@@ -78,9 +78,18 @@ impl JobId {
 
     /// The queue's prefix and the job, if this is the key of a job's state.
     pub(crate) fn of_state_key(key: &[u8]) -> Option<(&[u8], JobId)> {
+        JobId::of_key(key, STATE)
+    }
+
+    /// The queue's prefix, if this is either key of a job.
+    pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
+        [VALUE, STATE].into_iter().find_map(|kind| Some(JobId::of_key(key, kind)?.0))
+    }
+
+    fn of_key<'a>(key: &'a [u8], kind: &[u8]) -> Option<(&'a [u8], JobId)> {
         let name = key.strip_prefix(QUEUES)?.iter().position(|byte| *byte == b'/')?;
         let (queue, rest) = key.split_at_checked(QUEUES.len() + name + 1)?;
-        Some((queue, JobId::parse(str::from_utf8(rest.strip_prefix(STATE)?).ok()?).ok()?))
+        Some((queue, JobId::parse(str::from_utf8(rest.strip_prefix(kind)?).ok()?).ok()?))
     }
 }
 

@@ -144,6 +144,9 @@ fn a_grant_on_the_queue_is_enough() {
         secure.user("worker", Permission::ReadWrite, "_queues/mail/").await;
         secure.client(&secure.nodes[0].address(), "worker").await.unwrap()
     });
+    for client in [&secure.admin(), &client] {
+        client.colocate("user/".into(), 1, long()).wait().unwrap();
+    }
     enqueue(&client, NOW);
     claim(&client, NOW).unwrap().ack().wait().unwrap();
     assert_eq!(counts(&client), [0; 4]);

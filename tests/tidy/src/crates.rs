@@ -18,6 +18,7 @@ const HOMES: &[(&[&str], &[&str])] = &[
             "kvcore/tests/it/secure.rs",
             "kvcore/tests/it/coordination_service.rs",
             "kvcore/tests/it/protocol.rs",
+            "kvcore/tests/it/key_groups.rs",
             "kvcore/tests/it/queues_service.rs",
             "kvcore/tests/it/shares.rs",
             "kvcore/tests/it/stock_clients.rs",

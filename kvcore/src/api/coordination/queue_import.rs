@@ -12,11 +12,8 @@ impl Client {
     /// The name of the queue, if this is the key of a job's value or state.
     #[doc(hidden)]
     pub fn queue_of_key(key: &[u8]) -> Option<Bytes> {
-        let mut segments = key.strip_prefix(QUEUES)?.split(|byte| *byte == b'/');
-        let (name, id) = (segments.next()?, str::from_utf8(segments.next_back()?).ok()?);
-        let (queue, id) = (queue_prefix(name).ok()?, JobId::parse(id).ok()?);
-        (id.value_key(&queue) == key || id.state_key(&queue) == key)
-            .then(|| Bytes::copy_from_slice(name))
+        let name = JobId::queue_of(key)?.strip_prefix(QUEUES)?.strip_suffix(b"/")?;
+        queue_prefix(name).is_ok().then(|| Bytes::copy_from_slice(name))
     }
 
     /// Declares the rule for all queues, with the caller's permission on this one. Without the rule, the keys of jobs

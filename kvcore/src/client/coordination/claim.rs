@@ -26,6 +26,9 @@ const WAIT: Duration = Duration::from_secs(1);
 /// The pause after a failed request.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// A call gives up after so many claims in a row have expired before it got them.
+const EXPIRED_CLAIMS: u32 = 3;
+
 /// A claimed job. Dropping the last clone retries it in the background, unless it has ended.
 #[derive(Clone)]
 pub struct Job {
@@ -86,29 +89,48 @@ impl Client {
         let (client, (tell, told)) = (self.clone(), oneshot::channel());
         // In a task, so that a job that arrives after its caller has left is returned at once, without using up an attempt.
         let claim = async move {
+            let (begun, mut expired) = (Instant::now(), 0);
             let claimed = loop {
                 let wait = left().min(WAIT).min(options.ttl / 3);
                 match client.claim_once(&queue, options, wait, timeout).await {
                     // That job is gone, and others may be ready.
-                    Err(error) if error.kind() == Kind::Conflict && !tell.is_closed() => {}
+                    Err(error)
+                        if error.kind() == Kind::NotFound
+                            && (tell.is_closed()
+                                || left().is_zero() && begun.elapsed() >= timeout) =>
+                    {
+                        break Ok(None);
+                    }
+                    Err(error) if error.kind() == Kind::NotFound => {}
+                    Err(error) if error.kind() == Kind::Conflict => {
+                        // Each such claim has used up an attempt of its job.
+                        expired += 1;
+                        if expired >= EXPIRED_CLAIMS || tell.is_closed() {
+                            let message = "claims expire before they arrive; raise the ttl";
+                            break Err(Error::new(Kind::Unavailable, message)
+                                .with("ttl_ms", options.ttl.as_millis()));
+                        }
+                    }
                     claimed if tell.is_closed() || left().is_zero() => break claimed,
-                    Ok(None) => {}
+                    Ok(None) => expired = 0,
                     Err(error) if error.kind().retryable() => tokio::time::sleep(PAUSE).await,
                     claimed => break claimed,
                 }
             };
             if let Err(Ok(Some(job))) = tell.send(claimed) {
-                job.holder.detach();
-                let unused = Claim {
-                    attempts: job.claim.attempts.saturating_sub(1),
-                    last: false,
-                    ..job.claim
-                };
-                drop(client.retry_job(&unused, Duration::ZERO, timeout).await);
+                client.unclaim(job, timeout).await;
             }
         };
         self.background.spawn_releasing(claim.boxed());
         told.await.unwrap_or_else(|_| Err(Error::new(Kind::Cancelled, "the client was closed")))
+    }
+
+    /// Returns a job that no consumer has received, without using up an attempt. If that fails, its claim expires.
+    pub async fn unclaim(&self, job: Job, timeout: Duration) {
+        job.holder.detach();
+        let unused =
+            Claim { attempts: job.claim.attempts.saturating_sub(1), last: false, ..job.claim };
+        drop(self.retry_job(&unused, Duration::ZERO, timeout).await);
     }
 
     async fn claim_once(
@@ -154,7 +176,7 @@ impl Client {
                 // A bulk delete has removed one of its keys.
                 let rest = Part::new([Check::absent(claim.id.value_key(queue))], claim.deletes());
                 self.commit(None, rest, timeout).await?;
-                return Err(claim_lost());
+                return Err(Error::new(Kind::NotFound, "the job was deleted"));
             }
         };
         let (renewal, now) = (Renewal::manual_if(manual_renewal), self.seam.clock.monotonic());

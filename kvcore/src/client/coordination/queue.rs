@@ -58,7 +58,10 @@ fn schedule(key: Bytes, attempts: u32, delay: Duration) -> Result<(Change, Expir
         Duration::ZERO => (Phase::Ready, Expiry::Never),
         _ if delay <= limits::LONGEST_TTL => (Phase::Delayed, Expiry::After(delay)),
         _ => {
-            return Err(Error::new(Kind::InvalidArgument, "delay is out of range (0 to 100 years)"));
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "delay is out of range (0 to 100 years)",
+            ));
         }
     };
     Ok((Change::Put { key, value: JobState { phase, attempts }.encode() }, expiry))

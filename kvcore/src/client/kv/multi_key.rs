@@ -166,6 +166,10 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<Result<Outcome>>> {
         attempt.as_ref().map_or(Ok(()), Attempt::check)?;
+        if attempt.is_some() && expiry != Expiry::Never {
+            // Two parts could have one home, which would take the second for a retry.
+            return Err(Error::internal("a batch with an attempt cannot have an expiry"));
+        }
         self.limits.check_changes(&changes)?;
         limits::check_expiry(expiry, changes.iter().all(|it| matches!(it, Change::Put { .. })))?;
         // With an expiry each part is a commit, which counts its own bytes.
@@ -227,6 +231,10 @@ impl Client {
         deadline: Instant,
     ) -> Result<Places> {
         let left = deadline.saturating_duration_since(Instant::now());
+        if !self.layout.has_routes() {
+            // Without the rules, the keys of a group would not be one step.
+            Box::pin(self.fetch_routes(left)).await?;
+        }
         let layout = self.layout(left).await?;
         let mut groups = BTreeMap::<PartitionId, (PartitionId, Vec<usize>)>::new();
         for (place, key) in keys.enumerate() {

@@ -3,6 +3,7 @@
 //! A node serves any partition that has ever existed, so a missing one costs a hop but never gives a wrong result.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::RwLock;
 
@@ -11,21 +12,27 @@ use crate::types::{Layout, PartitionId};
 
 /// Clones share it.
 #[derive(Clone, Default)]
-pub(in crate::client) struct KnownLayout(Arc<RwLock<Layout>>);
+pub(in crate::client) struct KnownLayout(Arc<Known>);
+
+#[derive(Default)]
+struct Known {
+    layout: RwLock<Layout>,
+    has_routes: AtomicBool,
+}
 
 impl KnownLayout {
     /// `None` until the number of roots is known.
     pub(in crate::client) fn get(&self) -> Option<Layout> {
-        Some(self.0.read().clone()).filter(|layout| layout.roots() > 0)
+        Some(self.0.layout.read().clone()).filter(|layout| layout.roots() > 0)
     }
 
     pub(in crate::client) fn leaf_of(&self, key: &[u8]) -> Option<PartitionId> {
-        let layout = self.0.read();
+        let layout = self.0.layout.read();
         (layout.roots() > 0).then(|| layout.leaf_of(key))
     }
 
     pub(in crate::client) fn set_roots(&self, roots: u16) {
-        let mut layout = self.0.write();
+        let mut layout = self.0.layout.write();
         if layout.roots() == 0 {
             let rules = std::mem::replace(&mut *layout, Layout::new(roots)).rules;
             layout.rules = rules;
@@ -33,13 +40,13 @@ impl KnownLayout {
     }
 
     pub(in crate::client) fn rules_version(&self) -> u32 {
-        self.0.read().rules.version()
+        self.0.layout.read().rules.version()
     }
 
     /// Takes a node's rules if they are newer.
     pub(in crate::client) fn learn_rules(&self, rules: &[message::Colocation]) {
         if !rules.is_empty() {
-            let mut layout = self.0.write();
+            let mut layout = self.0.layout.write();
             if rules.len() > layout.rules.all().len() {
                 layout.rules = convert::rules(rules);
             }
@@ -50,14 +57,20 @@ impl KnownLayout {
         self.set_roots(routes.partitions.try_into().unwrap_or(0));
         self.learn(routes.leaves.iter().map(|leaf| leaf.partition));
         self.learn_rules(&routes.rules);
+        self.0.has_routes.store(true, Ordering::Release);
+    }
+
+    /// False while a client inside a node has only been told the number of roots.
+    pub(in crate::client) fn has_routes(&self) -> bool {
+        self.0.has_routes.load(Ordering::Acquire)
     }
 
     /// Notes partitions that a node has named.
     pub(in crate::client) fn learn(&self, partitions: impl Iterator<Item = u32>) {
         for partition in partitions.map(convert::partition_id) {
             let unknown = |layout: &Layout| layout.roots() > 0 && !layout.knows(partition);
-            if unknown(&self.0.read()) {
-                self.0.write().add(partition);
+            if unknown(&self.0.layout.read()) {
+                self.0.layout.write().add(partition);
             }
         }
     }

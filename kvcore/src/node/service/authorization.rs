@@ -86,7 +86,7 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
         Needs::Watch(filters) => {
             filters.iter().try_for_each(|filter| covered(Permission::Read, &filter.key))
         }
-        Needs::Write(key) => covered(Permission::Write, key),
+        Needs::Write(key) | Needs::WriteAudited(key, _) => covered(Permission::Write, key),
         Needs::ReadWrite(key) => both(key),
         Needs::Lock(key) => both(key).map_err(|error| {
             let message = "a lock needs read and write permission on `_locks/NAME`, \

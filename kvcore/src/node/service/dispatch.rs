@@ -223,7 +223,9 @@ impl Handler for Handlers {
         let (operation, timed) = (description.name.text, !core.options.disable_request_metrics);
         let mut timer = timed.then(|| self.metrics.requests.begin(&description, timeout)).flatten();
         let action = match description.permission {
-            Needs::AdminAudited(audit) | Needs::NodeAudited(audit) => {
+            Needs::AdminAudited(audit)
+            | Needs::NodeAudited(audit)
+            | Needs::WriteAudited(_, audit) => {
                 let user = user_name(&core.cluster.state(), &origin.principal);
                 Some(AdminAction::begin(user, origin.ip, audit))
             }

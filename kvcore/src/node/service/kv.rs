@@ -102,13 +102,14 @@ pub(crate) async fn run(
     }
     let layout = service.cluster.state().layout()?.clone();
     let (route, known_rules) = (describe_execute(&execute).route, execute.rules);
-    let partition = partition_of(&service.options.limits, &layout, route).map_err(|error| {
-        match known_rules > Some(layout.rules.version()) {
-            true => Error::new(Kind::Unavailable, "this node has not learned of a key group yet")
-                .because(error),
-            false => error,
-        }
-    })?;
+    let partition = partition_of(&service.options.limits, &layout, route);
+    // The keys of a restore are checked later, and a refusal then is final.
+    let needs_rules =
+        partition.is_err() || matches!(execute.operation, Some(execute::Operation::Restore(_)));
+    if needs_rules && known_rules > Some(layout.rules.version()) {
+        return Err(Error::new(Kind::Unavailable, "this node has not learned of a key group yet"));
+    }
+    let partition = partition?;
     let mut executed = match fan_out::is_needed(&layout, partition, route) {
         true => Box::pin(fan_out::run(service, &layout, partition, execute, room, timeout)).await?,
         false => at_leaf(service, &layout, partition, execute, room, timeout).await?,

@@ -184,7 +184,7 @@ fn compare_with_a_copy_after_the_seal(mut early: Bench, through_files: bool) {
             let holders =
                 halves.iter().filter(|half| half.get(&(*family, key.clone())) == Some(value));
             match keys::subject(*family, &[&[0, 0], &key[..]].concat()).unwrap() {
-                Subject::Key(_) | Subject::KeyInValue => {
+                Subject::Key(_) | Subject::Lease(_) | Subject::KeyInValue => {
                     assert_eq!(
                         (holders.count(), parent.get(&(*family, key.clone()))),
                         (1, Some(value))

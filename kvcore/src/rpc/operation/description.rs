@@ -49,6 +49,8 @@ pub(crate) enum Needs<'a> {
     /// Read permission on what the filters match.
     Watch(&'a [message::WatchFilter]),
     Write(&'a [u8]),
+    /// As `Write`, and the request is audited.
+    WriteAudited(&'a [u8], Audit<'a>),
     ReadWrite(&'a [u8]),
     /// As `ReadWrite`, with a denial that explains the keys of locks.
     Lock(&'a [u8]),
@@ -75,6 +77,7 @@ impl Needs<'_> {
             | Self::NodeAudited(_)
             | Self::Admin
             | Self::AdminAudited(_)
+            | Self::WriteAudited(..)
             | Self::User
             | Self::Watch(_)
             | Self::AsCommit(_)

@@ -55,7 +55,7 @@ fn uncounted(text: &'static str) -> Name {
 #[inline(always)]
 #[rustfmt::skip]
 pub(crate) fn describe(request: &Body) -> Description<'_> {
-    use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User, Write};
+    use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User, WriteAudited};
     use Route::{Here, Replica};
     let (name, permission, level, route, priority) = match request {
         Body::Execute(execute) => return describe_execute(execute),
@@ -104,7 +104,10 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
             Some(colocate::Subject::Rule(rule)) => {
                 (admin("colocate"), AdminAudited(Audit::Colocate(rule)), Some(Feature(KEY_GROUPS, "a key group")), Here, Control)
             }
-            Some(colocate::Subject::Queue(queue)) => (admin("colocate"), Write(queue), Some(Feature(KEY_GROUPS, "a queue")), Here, Control),
+            Some(colocate::Subject::Queue(queue)) => {
+                let permission = WriteAudited(queue, Audit::Text("DeclareQueues"));
+                (admin("colocate"), permission, Some(Feature(KEY_GROUPS, "a queue")), Here, Control)
+            }
             // Routes have the rules too.
             None => (counted(Label::Status), User, None, Here, Control),
         },

@@ -74,7 +74,10 @@ impl QueuesFront for Front {
             let Some(job) = client.claim(&request.queue, options, call.left()).await? else {
                 return Ok(message::ClaimResponse::default());
             };
-            call.room.grow(job.value.len())?;
+            if let Err(error) = call.room.grow(job.value.len()) {
+                client.unclaim(job, call.left()).await;
+                return Err(error);
+            }
             let Claim { id, token, attempts, last, .. } = job.claim;
             let (queue, id) = (request.queue, id.to_string());
             Ok(message::ClaimResponse {

@@ -10,6 +10,7 @@ use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, coordinate::Step, executed};
 use crate::rpc::operation::{Route, describe_execute};
+use crate::types::queue::JobId;
 use crate::types::{Outcome, PartitionId, Result, SessionId, Token};
 
 /// The answer of the leaf that a command was routed to before its key had a rule, if there is one.
@@ -23,6 +24,8 @@ pub(in crate::node::service) async fn earlier_answer(
     let state = service.cluster.state();
     let key =
         routing_key(execute).filter(|key| state.key_groups.may_predate_rule(key, not_after_ms));
+    // Jobs are written only once their rule is active.
+    let key = key.filter(|key| JobId::queue_of(key).is_none());
     let former = key.map(|key| state.table.layout.leaf_at(Token::of(key)));
     let Some(former) = former.filter(|former| *former != leaf) else { return Ok(None) };
     let recall = message::Recall { partition: former.0.into(), session, sequence, not_after_ms };
