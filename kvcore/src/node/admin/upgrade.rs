@@ -120,6 +120,8 @@ pub(crate) async fn require_level(
         // The upgrade may have been finalized a moment ago. Without a metadata quorum the level here stands.
         drop(access::sync(cluster).await);
     }
+    // A node that has no metadata yet does not know the level.
+    cluster.state().layout()?;
     let current = cluster.state().level;
     level::require(current, needed, name).map(|()| current)
 }
