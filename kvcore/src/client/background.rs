@@ -1,7 +1,7 @@
 //! The owner of a client's long-running tasks: those of watches, leases and locks.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU16};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::operations::Client;
+use super::transaction::validate::DeletionCounts;
 use super::watch::Hub;
 
 /// The longest that closing a client waits for releases.
@@ -22,6 +23,9 @@ pub(super) struct Background {
     tasks: Mutex<Option<JoinSet<()>>>,
     /// Whether a node has reported that a write removed an expiry.
     pub(super) removed_expiry: AtomicBool,
+    pub(super) deletion_counts: DeletionCounts,
+    /// Orders the ids of jobs within a millisecond.
+    pub(super) jobs: AtomicU16,
     pub(super) hub: Hub,
     /// Each task that may have something to release holds a clone.
     releasing: Arc<()>,
@@ -34,6 +38,8 @@ impl Default for Background {
         Background {
             tasks: Mutex::new(Some(JoinSet::new())),
             removed_expiry: AtomicBool::default(),
+            deletion_counts: DeletionCounts::default(),
+            jobs: AtomicU16::default(),
             hub: Hub::default(),
             releasing: Arc::default(),
             closing: watch::Sender::new(false),

@@ -4,9 +4,9 @@
 //! - `session` numbers writes so that retries are deduplicated.
 //! - `retry` retries until a response or the deadline.
 //! - `routing` finds the node for a request, and `batching` combines concurrent requests.
-//! - `kv` has gets, scans and operations on many keys.
+//! - `kv` has gets, scans and operations on many keys, and `key_groups` declares rules.
 //! - `transaction` collects reads and writes for one commit.
-//! - `coordination` has TTLs, leases and locks, and `recovery` backup and restore.
+//! - `coordination` has TTLs, leases, locks and queues, and `recovery` backup and restore.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
 //! - `misuse` warns about calls that are valid but usually a mistake.
 //!
@@ -16,6 +16,7 @@
 mod background;
 mod batching;
 mod coordination;
+mod key_groups;
 mod kv;
 mod misuse;
 mod operations;
@@ -28,6 +29,8 @@ mod watch;
 
 pub use batching::read_batcher::ReadResult;
 pub use batching::waiter::{Sending, Waiter};
+pub use coordination::claim::Job;
+pub use coordination::queue::Claim;
 pub use coordination::renewal::{Holder, Renewal};
 pub use kv::get::Found;
 pub use kv::multi_key::Grouping;

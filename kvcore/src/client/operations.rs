@@ -212,13 +212,15 @@ impl Client {
     /// As [`ask`](Client::ask).
     pub(super) async fn layout(&self, timeout: Duration) -> Result<Layout> {
         if self.layout.get().is_none() {
-            let asked = self.ask(message::Route {}.into(), timeout);
-            let routes: message::Routes = Box::pin(asked).await?.try_into()?;
-            self.layout.set_roots(routes.partitions.try_into().unwrap_or(0));
-            self.layout.learn(routes.leaves.iter().map(|leaf| leaf.partition));
+            Box::pin(self.fetch_routes(timeout)).await?;
         }
         let unknown = || Error::new(Kind::Unavailable, "the node has not joined a cluster yet");
         self.layout.get().ok_or_else(unknown)
+    }
+
+    pub(super) async fn fetch_routes(&self, timeout: Duration) -> Result<()> {
+        self.layout.learn_routes(&self.ask(message::Route {}.into(), timeout).await?.try_into()?);
+        Ok(())
     }
 
     /// The partition of a key, where it matters who is asked.
@@ -282,14 +284,14 @@ impl Client {
 
     /// The same for a change that may not be wanted as a whole any more when it is tried again: before each attempt
     /// `renew` makes it what it is to be.
-    pub(super) async fn settle_renewed(
+    pub(super) async fn settle_renewed<T: TryFrom<message::Executed, Error = Error>>(
         &self,
         partition: Option<PartitionId>,
         mutation: Mutation,
         blocked: WhenBlocked,
         timeout: Duration,
         mut renew: impl FnMut(&mut Mutation) + Send,
-    ) -> Result<Outcome> {
+    ) -> Result<T> {
         let deadline = Instant::now() + timeout.min(retry::LONGEST);
         let mut under_way = self.session.begin(partition, mutation, timeout);
         loop {
@@ -301,7 +303,7 @@ impl Client {
             };
             let executed =
                 self.attempt(partition, renewed, Freshness::default(), blocked, left).await;
-            let error = match executed.and_then(Outcome::try_from) {
+            let error = match executed.and_then(T::try_from) {
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
             };
@@ -372,7 +374,8 @@ impl Client {
             (Way::Routed(router), Some(partition)) => router.leader(partition),
             (Way::Routed(router), None) => router.anybody(),
         };
-        let execute = message::Execute { report_expiry: self.report_expiry, ..execute };
+        let rules = Some(self.layout.rules_version());
+        let execute = message::Execute { report_expiry: self.report_expiry, rules, ..execute };
         // Mapped, because an async block would hold the call twice.
         peer.call(request::Body::Execute(execute), timeout).map(move |answer| match answer {
             Ok(reply::Body::Executed(executed)) => {
@@ -382,7 +385,9 @@ impl Client {
                 if executed.had_expiry {
                     self.background.removed_expiry.store(true, Ordering::Relaxed);
                 }
+                self.background.deletion_counts.learn(&executed.deletion_counts);
                 self.layout.learn(executed.leaves.iter().copied());
+                self.layout.learn_rules(&executed.rules);
                 Ok(executed)
             }
             Ok(_) => Err(unexpected()),

@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 
 use super::backup::Restore;
 use super::entry::Entry;
-use super::expiry;
 use super::log_time::LogTime;
 use super::prefetch::{self, Stored};
 use super::readers::{ReadPools, Readers};
 use super::records;
 use super::sessions::{Sessions, Verdict, untimely};
 use super::split::{self, Tracker};
-use super::transactions::{self, Locks};
+use super::transactions::{self, Deletions, Locks};
 use super::watch::{Feed, Journal};
+use super::{expiry, key_groups, queues};
 use crate::engine::{Batch, Engine, Family, Operation, View, keys};
 use crate::raft::{Apply, Reply};
 use crate::types::{
@@ -30,7 +30,7 @@ use crate::wal::Position;
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) revision: Revision,
-    time_ms: u64,
+    pub(super) time_ms: u64,
 }
 
 impl Header {
@@ -52,14 +52,18 @@ pub(super) struct Partition {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) header: Header,
     pub(super) locks: Locks,
+    pub(super) deletions: Deletions,
     pub(super) expiry: expiry::apply::State,
     pub(super) journal: Journal,
+    pub(super) queues: queues::apply::State,
     pub(super) restore: Restore,
     pub(super) split: split::apply::Record,
     pub(super) tracker: Tracker,
     /// That of the header, for who proposes.
     log_time: LogTime,
-    sessions: Sessions,
+    pub(super) sessions: Sessions,
+    pub(super) key_groups: key_groups::apply::Record,
+    pub(super) shared_key_groups: key_groups::Shared,
     pub(super) unwritten: Unwritten,
     readers: Readers,
     /// Stored revisions of the keys that the batch under construction depends on.
@@ -106,13 +110,17 @@ impl Partition {
             engine,
             header: Header::default(),
             locks: Locks::default(),
+            deletions: Deletions::default(),
             expiry: expiry::apply::State::default(),
             journal: Journal::new(group, Feed::default()),
+            queues: Default::default(),
             restore: Restore::default(),
             split: Default::default(),
             tracker: Tracker::default(),
             log_time: LogTime::default(),
             sessions: Sessions::new(group, session_limit),
+            key_groups: Default::default(),
+            shared_key_groups: Default::default(),
             unwritten: Unwritten::default(),
             readers,
             prefetched: HashMap::new(),
@@ -132,6 +140,21 @@ impl Partition {
     /// How far log time has come, from now on.
     pub(super) fn log_time(&self) -> LogTime {
         self.log_time.clone()
+    }
+
+    pub(super) fn advance_time(&mut self, time_ms: u64) {
+        self.header.time_ms = self.header.time_ms.max(time_ms);
+        self.log_time.reached(self.header.time_ms);
+    }
+
+    pub(super) fn was_written(&self) -> bool {
+        self.header.revision >= self.split.step()
+    }
+
+    /// Raises the revision counter to at least this, and keeps its remainder.
+    pub(super) fn raise_revision(&mut self, revision: Revision) {
+        let missing = revision.saturating_sub(self.header.revision);
+        self.header.revision += missing.next_multiple_of(self.split.step());
     }
 
     pub(super) fn store_header(&self, batch: &mut Batch) -> Result<()> {
@@ -167,18 +190,20 @@ impl Partition {
     fn change(&mut self, command: &Command<&[u8]>, batch: &mut Batch) -> Result<Outcome> {
         let Command { mutation, owner, .. } = command;
         let closed = self.restore.in_progress() && mutation.accesses().next().is_some();
-        if closed || self.locks.blocks(mutation.accesses()) {
+        let misplaced = !self.key_groups.is_unused()
+            && !mutation.keys().all(|key| self.key_groups.accepts(key));
+        if closed || misplaced || self.locks.blocks(mutation.accesses()) {
             return Ok(Outcome::Contended);
         }
         if let Some(refused) = self.conflict(mutation, batch)? {
             return Ok(refused);
         }
         match mutation {
-            Mutation::Put { key, value, .. } => Ok(self.put(key, value, batch)),
+            Mutation::Put { key, value, .. } => self.put(key, value, batch),
             Mutation::Delete { key, .. } => self.delete(key, batch),
             Mutation::Batch { changes } => {
                 let outcomes = changes.iter().map(|change| match change {
-                    Change::Put { key, value } => Ok(self.put(key, value, batch)),
+                    Change::Put { key, value } => self.put(key, value, batch),
                     Change::Delete { key } => self.delete(key, batch),
                 });
                 Ok(Outcome::Batch { outcomes: outcomes.collect::<Result<_>>()? })
@@ -191,10 +216,10 @@ impl Partition {
         }
     }
 
-    pub(super) fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Outcome {
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8], batch: &mut Batch) -> Result<Outcome> {
         self.header.revision += self.split.step();
-        self.store(key, value, self.header.revision, batch);
-        Outcome::Put { revision: self.header.revision }
+        self.store(key, value, self.header.revision, batch)?;
+        Ok(Outcome::Put { revision: self.header.revision })
     }
 
     pub(super) fn store(
@@ -203,10 +228,12 @@ impl Partition {
         value: &[u8],
         revision: Revision,
         batch: &mut Batch,
-    ) {
+    ) -> Result<()> {
+        self.index_job(key, Some(value), batch)?;
         let (group, written_by) = (keys::data_prefix(self.group), revision.to_le_bytes());
         batch.put_pieces(Family::Data, &[&group, key], &[&written_by, value]);
         self.journal.note(key, Some(value), revision);
+        Ok(())
     }
 
     /// Removes a key that exists.
@@ -216,7 +243,9 @@ impl Partition {
         revision: Revision,
         batch: &mut Batch,
     ) -> Result<()> {
+        self.index_job(key, None, batch)?;
         batch.delete(Family::Data, keys::data(self.group, key));
+        self.deletions.push(key);
         self.journal.note(key, None, revision);
         self.clear_expiries(key, revision, batch)
     }
@@ -226,7 +255,7 @@ impl Partition {
             return Ok(Outcome::NotAnInteger);
         };
         let Some(value) = current.checked_add(by) else { return Ok(Outcome::Overflow) };
-        self.put(key, value.to_string().as_bytes(), batch);
+        self.put(key, value.to_string().as_bytes(), batch)?;
         Ok(Outcome::Incremented { value, revision: self.header.revision })
     }
 
@@ -278,6 +307,7 @@ pub(crate) fn state_machine(partition: PartitionId, engine: Arc<dyn Engine>) -> 
 impl Apply for Partition {
     fn load(&mut self) -> Result<()> {
         let view = self.engine.view()?;
+        self.deletions.skip(1);
         self.header = Header::read(view.as_ref(), self.group)?;
         self.log_time.reached(self.header.time_ms);
         transactions::apply::load(&self.locks, view.as_ref(), self.group)?;
@@ -285,6 +315,7 @@ impl Apply for Partition {
         self.journal.load(view.as_ref())?;
         self.restore.load(view.as_ref(), self.group)?;
         self.split = split::apply::Record::read(view.as_ref(), self.group)?;
+        self.set_key_groups(key_groups::apply::Record::read(view.as_ref(), self.group)?);
         self.tracker.loaded(self.split.sealed);
         self.sessions.load(view.as_ref())
     }
@@ -309,8 +340,7 @@ impl Apply for Partition {
         }
         (self.sessions.level, self.journal.level) = (entry.level, entry.level);
         transactions::apply::begin_entry(&self.locks, at.index);
-        self.header.time_ms = self.header.time_ms.max(entry.time_ms);
-        self.log_time.reached(self.header.time_ms);
+        self.advance_time(entry.time_ms);
         self.sessions.expire(self.header.time_ms, batch);
         self.expiry.begin_entry(self.group, at.term, entry.stamp, batch)?;
         let outcomes = entry.commands.iter().map(|command| {
@@ -330,9 +360,11 @@ impl Apply for Partition {
     fn written(&mut self) {
         self.unwritten = Unwritten::default();
         self.prefetched = HashMap::new();
+        self.deletions.written();
         self.locks.written();
         self.expiry.written();
         self.journal.written();
+        self.queues.written();
         if self.split.sealed {
             self.journal.feed.end_polls();
         }

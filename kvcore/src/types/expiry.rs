@@ -9,6 +9,7 @@ use super::error::{Error, Kind, Result};
 use super::ids::{PartitionId, Revision};
 use super::layout::Layout;
 use super::limits::{LEAST_RENEWED_TTL, LONGEST_TTL};
+use super::token::Token;
 
 /// Identifies a lease. Whoever knows it can use, renew and revoke the lease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
@@ -17,7 +18,7 @@ pub struct LeaseId(pub u64);
 impl LeaseId {
     /// The partition that stores the lease.
     pub(crate) fn home(self, layout: &Layout) -> PartitionId {
-        layout.leaf_of(&self.0.to_be_bytes())
+        layout.leaf_at(Token::of(&self.0.to_be_bytes()))
     }
 }
 
@@ -245,7 +246,7 @@ pub(crate) fn check_ttl(ttl: Duration) -> Result<()> {
 pub(crate) fn check_renewed_ttl(ttl: Duration) -> Result<()> {
     check_ttl(ttl)?;
     if ttl < LEAST_RENEWED_TTL {
-        let message = "the ttl of a lease or lock must be at least 0.1 seconds";
+        let message = "the ttl of a lease, lock or claim must be at least 0.1 seconds";
         return Err(Error::new(Kind::InvalidArgument, message).with("seconds", ttl.as_secs_f64()));
     }
     Ok(())

@@ -29,6 +29,8 @@ pub enum Bug {
     LostDecision,
     /// Reads do not wait for write locks.
     IgnoredLock,
+    /// The validation of a read-only transaction ignores recent deletions.
+    NoDeletionList,
     /// A watch skips a change after a failed poll.
     DroppedEvent,
     /// Elapsed time follows the wall clock.
@@ -47,6 +49,10 @@ pub enum Bug {
     ServingParent,
     /// The children of a split do not inherit their parent's sessions.
     UninheritedSessions,
+    /// A partition still takes writes under a prefix that it has fenced for a key group.
+    SkippedFence,
+    /// A job stays ready when it is claimed.
+    JobClaimedTwice,
     /// A node does not notice that its disk has stalled.
     IgnoredStall,
     /// Metadata voters are chosen without regard to zones.

@@ -86,7 +86,7 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
         Needs::Watch(filters) => {
             filters.iter().try_for_each(|filter| covered(Permission::Read, &filter.key))
         }
-        Needs::Write(key) => covered(Permission::Write, key),
+        Needs::Write(key) | Needs::WriteAudited(key, _) => covered(Permission::Write, key),
         Needs::ReadWrite(key) => both(key),
         Needs::Lock(key) => both(key).map_err(|error| {
             let message = "a lock needs read and write permission on `_locks/NAME`, \
@@ -101,7 +101,7 @@ fn check(rights: &Rights<'_>, needs: Needs<'_>) -> Result<()> {
             changes.iter().try_for_each(|change| covered(Permission::Write, &change.key))
         }
         Needs::Commit(commit) => transaction(commit),
-        Needs::Reserve(reserve) => reserve.commit.iter().try_for_each(transaction),
+        Needs::AsCommit(commit) => commit.into_iter().try_for_each(transaction),
         Needs::Unknown => {
             Err(Error::new(Kind::Unsupported, "this node does not know the operation; upgrade it"))
         }

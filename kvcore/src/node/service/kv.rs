@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::key_groups::retries;
 use super::reads::read;
 use super::replica_checks::{RECORD, keys, named, serves};
 use super::transactions::requests::transact;
@@ -66,10 +67,10 @@ fn partition_of(limits: &Limits, layout: &Layout, route: Route<'_>) -> Result<Pa
             }
             Ok(part.home(layout))
         }
-        Route::Reserved(reserve) => {
-            let part = convert::part_of(convert::required(reserve.commit.as_ref(), "commit")?)?;
+        Route::Part(partition, commit) => {
+            let part = convert::part_of(convert::required(commit, "commit")?)?;
             limits.check_transaction(&part)?;
-            named(layout, reserve.partition, keys(&part))
+            named(layout, partition, keys(&part))
         }
         Route::Here | Route::Replica(..) => {
             Err(Error::internal("the request has no single partition"))
@@ -100,17 +101,30 @@ pub(crate) async fn run(
         .await;
     }
     let layout = service.cluster.state().layout()?.clone();
-    let partition =
-        partition_of(&service.options.limits, &layout, describe_execute(&execute).route)?;
-    if layout.has_split(partition) {
-        return Box::pin(fan_out::run(service, &layout, partition, execute, room, timeout)).await;
+    let (route, known_rules) = (describe_execute(&execute).route, execute.rules);
+    let partition = partition_of(&service.options.limits, &layout, route);
+    // The keys of a restore are checked later, and a refusal then is final.
+    let needs_rules =
+        partition.is_err() || matches!(execute.operation, Some(execute::Operation::Restore(_)));
+    if needs_rules && known_rules > Some(layout.rules.version()) {
+        return Err(Error::new(Kind::Unavailable, "this node has not learned of a key group yet"));
     }
-    at_leaf(service, partition, execute, room, timeout).await
+    let partition = partition?;
+    let mut executed = match fan_out::is_needed(&layout, partition, route) {
+        true => Box::pin(fan_out::run(service, &layout, partition, execute, room, timeout)).await?,
+        false => at_leaf(service, &layout, partition, execute, room, timeout).await?,
+    };
+    if executed.rules.is_empty() && known_rules.is_some_and(|known| known < layout.rules.version())
+    {
+        executed.rules = convert::rules_to_wire(&layout.rules);
+    }
+    Ok(executed)
 }
 
-/// As [`run`], for a valid operation that this leaf is to execute.
+/// As [`run`], for a valid operation that this leaf is to execute. All further routing uses the same layout.
 pub(super) async fn at_leaf(
     service: &KvService,
+    layout: &Layout,
     partition: PartitionId,
     mut execute: message::Execute,
     room: Room,
@@ -133,7 +147,13 @@ pub(super) async fn at_leaf(
         if freshness.is_none() && !matches!(execute.operation, Some(execute::Operation::Restore(_)))
         {
             replica.check_restored()?;
-            fan_out::commit_if_spread(&service.cluster, partition, &mut execute);
+            if !layout.rules.is_empty()
+                && let Some(answer) =
+                    Box::pin(retries::earlier_answer(service, partition, &execute, timeout)).await?
+            {
+                return Ok(answer);
+            }
+            fan_out::commit_if_spread(layout, partition, &mut execute);
         }
         let level = describe_execute(&execute).level;
         if let Some(feature) = level {
@@ -141,7 +161,7 @@ pub(super) async fn at_leaf(
         }
         let done = match freshness {
             Some(freshness) => read(service, replica, &execute, freshness, &room).await,
-            None => return write(service, replica, execute, room, timeout).await,
+            None => return write(service, layout, replica, execute, room, timeout).await,
         };
         match done {
             // Somebody else may be able to.
@@ -240,6 +260,7 @@ fn choose(
 /// Writes, as the leader.
 async fn write(
     service: &KvService,
+    layout: &Layout,
     replica: &Arc<Replica>,
     execute: message::Execute,
     room: Room,
@@ -265,7 +286,7 @@ async fn write(
             | execute::Operation::Reserve(_)
             | execute::Operation::Participate(_),
         ) => {
-            return Box::pin(transact(service, replica, execute, room, timeout)).await;
+            return Box::pin(transact(service, layout, replica, execute, room, timeout)).await;
         }
         Some(execute::Operation::Coordinate(_)) => {
             return Box::pin(coordination::serve(service, replica, execute, room, timeout)).await;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::coordination;
-use super::replica_checks::damaged;
+use super::replica_checks::{check_absent, damaged};
 use crate::node::context::KvService;
 use crate::partition::{Moment, Pair, Replica, Span, Value};
+use crate::rpc::convert;
 use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::{self, execute, executed};
 use crate::types::{Consistency, Error, Freshness, Result, Room, limits};
@@ -26,7 +27,24 @@ pub(super) async fn read(
     let found = find(service, replica, execute, freshness.consistency, room).await;
     let result = found.map_err(|error| damaged(&service.cluster, &service.host, replica, error))?;
     replica.check_restored()?;
-    Ok(service.cluster.executed(Some(result)))
+    let shows_absence = match &result {
+        executed::Result::Value(value) => !value.found,
+        executed::Result::Values(all) => all.values.iter().any(|value| !value.found),
+        other => matches!(other, executed::Result::Page(_)),
+    };
+    let mut executed = service.cluster.executed(Some(result));
+    if shows_absence && !freshness.anywhere() {
+        executed.deletion_counts.push(deletion_count(replica));
+    }
+    Ok(executed)
+}
+
+/// What a transaction needs to validate that keys stay absent.
+pub(super) fn deletion_count(leader: &Replica) -> message::DeletionCount {
+    message::DeletionCount {
+        partition: leader.partition().0.into(),
+        count: leader.deletion_count(),
+    }
 }
 
 async fn find(
@@ -39,10 +57,12 @@ async fn find(
     match &execute.operation {
         Some(execute::Operation::Get(get)) => {
             let (found, how) = replica.read(&get.key, wanted).await?;
+            check_absent(replica, found.is_none().then_some(&get.key), how)?;
             Ok(executed::Result::Value(value(found, how)))
         }
         Some(execute::Operation::GetMany(many)) => {
             let (moment, how) = replica.moment(&many.keys, wanted).await?;
+            check_absent(replica, &many.keys, how)?;
             // The keys are slices of the packet they came in; they go with it.
             let keys = many.keys.clone();
             let values =
@@ -65,6 +85,11 @@ async fn find(
         Some(execute::Operation::Coordinate(message::Coordinate {
             step: Some(Step::ReadTtls(read)),
         })) => Box::pin(coordination::read_ttls(service, replica, read.keys.clone(), wanted)).await,
+        Some(execute::Operation::Validate(message::Validate { commit, since, .. })) => {
+            let part = convert::part_of(convert::required(commit.as_ref(), "commit")?)?;
+            let held = Box::pin(replica.validate(part, *since, &service.host.reads.lookups));
+            Ok(executed::Result::Validated(held.await?))
+        }
         _ => Err(Error::internal("the operation is not a read")),
     }
 }

@@ -48,6 +48,7 @@ impl From<Command> for message::Execute {
             lowest_unanswered: command.lowest_unanswered,
             not_after_ms: command.not_after_ms,
             hops: 0,
+            rules: None,
             report_expiry: false,
             owner: command.owner.0,
             operation,
@@ -84,6 +85,7 @@ impl TryFrom<message::Execute> for Command {
                 priority: commit.priority.map(Into::into),
             },
             execute::Operation::Reserve(_)
+            | execute::Operation::Validate(_)
             | execute::Operation::Participate(_)
             | execute::Operation::Restore(_)
             | execute::Operation::Get(_)
@@ -148,6 +150,12 @@ pub fn checks(checks: &[message::CommitCheck]) -> Result<Vec<Check>> {
         })
     });
     checks.collect()
+}
+
+/// The request that validates a part's checks.
+pub fn validate(partition: PartitionId, part: Part, since: Option<u64>) -> execute::Operation {
+    let commit = Some(commit(part, None));
+    execute::Operation::Validate(message::Validate { partition: partition.0.into(), commit, since })
 }
 
 /// The request that reserves what a part reads and writes.

@@ -49,6 +49,8 @@ pub(crate) enum Needs<'a> {
     /// Read permission on what the filters match.
     Watch(&'a [message::WatchFilter]),
     Write(&'a [u8]),
+    /// As `Write`, and the request is audited.
+    WriteAudited(&'a [u8], Audit<'a>),
     ReadWrite(&'a [u8]),
     /// As `ReadWrite`, with a denial that explains the keys of locks.
     Lock(&'a [u8]),
@@ -56,8 +58,8 @@ pub(crate) enum Needs<'a> {
     WriteAll(&'a [message::Change]),
     /// Read permission on what is checked, and write permission on what is written.
     Commit(&'a message::Commit),
-    /// What the commit would need.
-    Reserve(&'a message::Reserve),
+    /// What committing this part of a transaction would need.
+    AsCommit(Option<&'a message::Commit>),
     /// An operation of a newer version, which no user may run.
     Unknown,
 }
@@ -75,9 +77,10 @@ impl Needs<'_> {
             | Self::NodeAudited(_)
             | Self::Admin
             | Self::AdminAudited(_)
+            | Self::WriteAudited(..)
             | Self::User
             | Self::Watch(_)
-            | Self::Reserve(_)
+            | Self::AsCommit(_)
             | Self::Unknown => 0,
         }
     }
@@ -90,6 +93,7 @@ pub(crate) enum Audit<'a> {
     Manage(&'a message::manage::Action),
     Access(&'a message::ChangeAccess),
     Join(&'a message::Join),
+    Colocate(&'a message::Colocation),
     /// The partition.
     Restore(u32),
 }
@@ -109,7 +113,7 @@ pub(crate) enum Route<'a> {
     /// The partition that the request names, which must hold all of its keys.
     Keys(&'a message::GetMany),
     Changes(&'a message::Batch),
-    Reserved(&'a message::Reserve),
+    Part(u32, Option<&'a message::Commit>),
     /// The transaction's home partition.
     Home(&'a message::Commit),
     /// The partition of a TTL, lease, lock or watch.
@@ -129,7 +133,7 @@ impl Route<'_> {
             | Self::Key(_)
             | Self::KeyValue(..)
             | Self::Partition(_)
-            | Self::Reserved(_)
+            | Self::Part(..)
             | Self::Home(_)
             | Self::Coordination(_)
             | Self::Unknown => 1,

@@ -15,8 +15,10 @@ use crate::rpc::message::coordinate::Step;
 use crate::rpc::message::execute::Operation;
 use crate::rpc::message::request::Body;
 use crate::rpc::message::write_expiry::Expiry::KeepOrTtlMs;
-use crate::rpc::message::{self, Execute, backup, lease_call, manage, restore};
-use crate::types::level::{ACCESS_CONTROL, COORDINATION, KEEP_TTL, RESTORE, SCALING, TRANSACTIONS};
+use crate::rpc::message::{self, Execute, backup, colocate, lease_call, manage, restore};
+use crate::types::level::{
+    ACCESS_CONTROL, COORDINATION, KEEP_TTL, KEY_GROUPS, RESTORE, SCALING, TRANSACTIONS,
+};
 use crate::types::{Consistency, limits};
 
 macro_rules! labels {
@@ -37,8 +39,8 @@ macro_rules! labels {
 labels! {
     Get = "get", Put = "put", Batch = "batch", Delete = "delete", GetMany = "get_many",
     Scan = "scan", Commit = "commit", Increment = "increment", Count = "count", Reserve = "reserve",
-    Watch = "watch", Ttl = "ttl", SetTtl = "set_ttl", Lease = "lease", Lock = "lock",
-    Routes = "routes", Status = "status", Admin = "admin",
+    Validate = "validate", Watch = "watch", Ttl = "ttl", SetTtl = "set_ttl", Lease = "lease", Lock = "lock",
+    Claim = "claim", QueueStats = "queue_stats", Routes = "routes", Status = "status", Admin = "admin",
 }
 
 fn admin(text: &'static str) -> Name {
@@ -53,7 +55,7 @@ fn uncounted(text: &'static str) -> Name {
 #[inline(always)]
 #[rustfmt::skip]
 pub(crate) fn describe(request: &Body) -> Description<'_> {
-    use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User};
+    use Needs::{Admin, AdminAudited, Member, Node, NodeAudited, User, WriteAudited};
     use Route::{Here, Replica};
     let (name, permission, level, route, priority) = match request {
         Body::Execute(execute) => return describe_execute(execute),
@@ -98,6 +100,17 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
             let audit = it.action.as_ref().map_or(Audit::Text("unknown"), Audit::Manage);
             (admin(name), AdminAudited(audit), level, Here, Control)
         }
+        Body::Colocate(it) => match &it.subject {
+            Some(colocate::Subject::Rule(rule)) => {
+                (admin("colocate"), AdminAudited(Audit::Colocate(rule)), Some(Feature(KEY_GROUPS, "a key group")), Here, Control)
+            }
+            Some(colocate::Subject::Queue(queue)) => {
+                let permission = WriteAudited(queue, Audit::Text("DeclareQueues"));
+                (admin("colocate"), permission, Some(Feature(KEY_GROUPS, "a queue")), Here, Control)
+            }
+            // Routes have the rules too.
+            None => (counted(Label::Status), User, None, Here, Control),
+        },
         Body::Backup(it) => {
             use backup::Step::{Begin, Confirm, Keep, Pin, Read, Resolve};
             let (permission, level) = match it.step {
@@ -128,8 +141,8 @@ pub(crate) fn describe_execute(execute: &Execute) -> Description<'_> {
 #[inline(always)]
 #[rustfmt::skip]
 fn describe_operation(operation: &Operation) -> Description<'_> {
-    use Needs::{Admin, AdminAudited, Commit, Node, Read, ReadWrite, Reserve, Write, WriteAll};
-    use Route::{Changes, Here, Home, Key, KeyValue, Keys, Partition, Reserved};
+    use Needs::{Admin, AdminAudited, AsCommit, Commit, Node, Read, ReadWrite, Write, WriteAll};
+    use Route::{Changes, Here, Home, Key, KeyValue, Keys, Part, Partition};
     let (name, permission, level, route, retry) = match operation {
         Operation::Coordinate(message::Coordinate { step: Some(step) }) => return describe_step(step),
         Operation::Coordinate(message::Coordinate { step: None }) => return unknown(),
@@ -167,7 +180,13 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
             };
             (counted(Label::Commit), Commit(it), Some(level), Home(it), Ambiguous)
         }
-        Operation::Reserve(it) => (counted(Label::Reserve), Reserve(it), None, Reserved(it), Ambiguous),
+        Operation::Reserve(it) => {
+            (counted(Label::Reserve), AsCommit(it.commit.as_ref()), None, Part(it.partition, it.commit.as_ref()), Ambiguous)
+        }
+        Operation::Validate(it) => {
+            let (checks, retry) = (it.commit.as_ref(), Reread(Consistency::Linearizable.number(), false));
+            (counted(Label::Validate), AsCommit(checks), None, Part(it.partition, checks), retry)
+        }
         // The coordinator has checked the level.
         Operation::Participate(it) => (uncounted("transaction"), Node, None, Partition(it.partition), Ambiguous),
 
@@ -217,6 +236,16 @@ fn describe_step(step: &Step) -> Description<'_> {
         Step::Subscribe(it) => {
             (counted(Label::Watch), Watch(it.filter.as_slice()), coordination("a watch"), Client, Ambiguous)
         }
+        // A grant that covers the queue's prefix covers all its keys.
+        Step::Claim(it) => {
+            (counted(Label::Claim), ReadWrite(&it.queue), Some(Feature(KEY_GROUPS, "a queue")), Waiting, Ambiguous)
+        }
+        Step::InspectQueue(it) => {
+            (counted(Label::QueueStats), Read(from_ref(&it.queue), &[]), Some(Feature(KEY_GROUPS, "a queue")), Client, Safe)
+        }
+        Step::Declare(_) | Step::Recall(_) => {
+            (uncounted("key_groups"), Node, Some(Feature(KEY_GROUPS, "a key group")), Client, Ambiguous)
+        }
         Step::Poll(it) => (uncounted("poll"), Watch(&it.filters), coordination("a watch"), Poll, Safe),
     };
     Description { name, permission, level, route: Route::Coordination(step), priority, retry }
@@ -258,6 +287,7 @@ pub(crate) fn weight(execute: &Execute) -> usize {
             | Operation::CommitKeeping(commit),
         ) => of_commit(commit),
         Some(Operation::Reserve(reserve)) => reserve.commit.as_ref().map_or(0, of_commit),
+        Some(Operation::Validate(validate)) => validate.commit.as_ref().map_or(0, of_commit),
         Some(Operation::Participate(step)) => step.mutation.len(),
         Some(Operation::Coordinate(coordinate)) => convert::sent_bytes(coordinate),
         Some(Operation::Restore(restore)) => convert::sent_bytes(restore),
