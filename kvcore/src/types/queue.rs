@@ -122,7 +122,7 @@ impl JobState {
 }
 
 /// The jobs of a queue.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct QueueStats {
     /// Jobs that can be claimed now: the depth of the queue.
@@ -134,11 +134,16 @@ pub struct QueueStats {
     /// Jobs in the dead-letter list.
     pub dead: u64,
     /// How long the first ready job has been ready; zero if there is none.
+    #[serde(rename = "oldest_age_ms", serialize_with = "milliseconds")]
     pub oldest_age: Duration,
 }
 
+fn milliseconds<S: serde::Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_u64(time.as_millis().try_into().unwrap_or(u64::MAX))
+}
+
 /// A job in the dead-letter list.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct DeadJob {
     /// Its id.
