@@ -18,7 +18,7 @@
 //! that starts with `>>>` is a Python doctest.
 
 // Raise it with the first addition to the C API after a release.
-#![c_api_version = "10"]
+#![c_api_version = "11"]
 
 // --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
 
@@ -58,6 +58,10 @@ struct MemberLevel;
 struct UpgradeStatus;
 
 struct BackupInfo;
+
+struct Colocation;
+struct QueueStats;
+struct DeadJob;
 
 // --- Counters and prefixes ---
 
@@ -110,6 +114,55 @@ fn delete_prefix(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteO
 #[discardable]
 #[cpp = "erase_prefix_keeping_locks"]
 fn delete_prefix_keeping_locks(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
+
+// --- Key groups ---
+
+/// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last byte separates
+/// segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or transaction within a group
+/// involves only its partition. The rule is permanent, and repeating it succeeds. For administrators only.
+///
+/// `Kind::InvalidArgument` if the prefix has keys, is reserved or overlaps another rule; `Kind::Unsupported` below feature
+/// level 9.
+///
+/// >>> db.colocate("user/", segments=1)
+/// >>> db.colocations()
+/// [Colocation(prefix=b'user/', segments=1)]
+#[since = "11"]
+fn colocate(#[swift = "_"] prefix: GroupPrefix, segments: Segments, options: Timeout) {}
+
+/// Returns the rules that `colocate()` has declared, oldest first.
+#[since = "11"]
+fn colocations(options: Timeout) -> Vec<Colocation> {}
+
+// --- Queues ---
+
+/// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be created.
+///
+/// `Kind::InvalidArgument` for a name that is empty, has a "/" or more than 200 bytes; `Kind::Unsupported` below feature
+/// level 9.
+#[since = "11"]
+#[discardable]
+#[c_result = "id"]
+fn enqueue(#[swift = "_"] queue: QueueName, #[swift = "_"] value: Value, delay: Delay, options: WriteOptions) -> String {}
+
+/// Counts the jobs of a queue, at a cost that does not depend on their number.
+#[since = "11"]
+fn queue_stats(#[swift = "_"] queue: QueueName, options: Timeout) -> QueueStats {}
+
+/// Returns the oldest `limit` jobs of a queue's dead-letter list. `Kind::InvalidArgument` for a limit above 1,000.
+#[since = "11"]
+fn dead_jobs(#[swift = "_"] queue: QueueName, limit: Limit, options: Timeout) -> Vec<DeadJob> {}
+
+/// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in that list.
+#[since = "11"]
+#[discardable]
+fn requeue_job(#[swift = "_"] queue: QueueName, id: JobId, options: WriteOptions) -> bool {}
+
+/// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
+#[since = "11"]
+#[discardable]
+#[cpp = "erase_job"]
+fn delete_job(#[swift = "_"] queue: QueueName, id: JobId, options: WriteOptions) -> bool {}
 
 // --- Status and membership ---
 

@@ -22,7 +22,7 @@
  * any call over the network may also return DISTKV_UNAUTHENTICATED or DISTKV_PERMISSION_DENIED.
  *
  * Handles (distkv_options, distkv_node, distkv_client, distkv_scan, distkv_batch, distkv_answers,
- * distkv_transaction, distkv_checks, distkv_lease, distkv_lock, distkv_watch, distkv_event, distkv_future,
+ * distkv_transaction, distkv_checks, distkv_lease, distkv_lock, distkv_job, distkv_watch, distkv_event, distkv_future,
  * distkv_bytes, distkv_error) are allocated by the library. Free each exactly once with its _free function,
  * when no other thread is using it; freeing NULL does nothing. Closing does not free: calls on a closed
  * handle return DISTKV_CLOSED, while using a freed handle is undefined behaviour.
@@ -33,11 +33,11 @@
  * Bytes: inputs are copied or read during the call and never retained. The caller frees a returned
  * distkv_bytes. A returned distkv_slice is borrowed from its handle; each function documents the lifetime.
  *
- * Threads: nodes, clients, transactions, leases, locks, watches and futures are thread-safe. A scan is for
+ * Threads: nodes, clients, transactions, leases, locks, jobs, watches and futures are thread-safe. A scan is for
  * one thread at a time. Other handles may be read concurrently, but not while another thread modifies or
  * frees them.
  *
- * fork(): in the child, an inherited node, client, scan, transaction, lease, lock, watch or future returns
+ * fork(): in the child, an inherited node, client, scan, transaction, lease, lock, job, watch or future returns
  * DISTKV_FORKED, and freeing it does nothing, because its threads exist only in the parent. The parent is
  * unaffected and keeps its leases and locks. The child can open its own handles. If the parent had a node
  * on disk open at the fork, the child cannot open one. If it ever had, the child's exit() skips the exit
@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 10
+#define DISTKV_API_VERSION 11
 
 /**
  * No error.
@@ -290,9 +290,15 @@ typedef struct distkv_event distkv_event;
  * reports all errors through it, including invalid arguments. Owned by the caller, who frees it with
  * distkv_future_free. May be used from any number of threads at once, and outlives the client, scan or node it
  * came from. It always completes: by the call's timeout, on cancellation, or when its client or node closes.
- * Waits for a lock, an event or the loss of a lease have no timeout by default.
+ * Waits for a lock, a job, an event or the loss of a lease have no timeout by default.
  */
 typedef struct distkv_future distkv_future;
+
+/**
+ * A claimed job of a queue. By default the library renews the claim in the background. Freeing a job that was not
+ * acknowledged retries it. May be used from any number of threads at once.
+ */
+typedef struct distkv_job distkv_job;
 
 /**
  * A lease. The library renews it in the background until it is revoked or freed, or its client is closed. The keys
@@ -2514,13 +2520,178 @@ distkv_error *distkv_options_set_label(distkv_options *options,
                                        const char *label);
 
 /**
- * Lock, election or lease: only distkv_lock_renew or distkv_lease_renew renews it, so a holder that hangs loses it.
- * Default: false. Since API version 10.
+ * Lock, election, lease or claim: only distkv_lock_renew, distkv_lease_renew or distkv_job_renew renews it, so a
+ * holder that hangs loses it. Default: false. Since API version 10.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
 distkv_error *distkv_options_set_manual_renewal(distkv_options *options,
                                                 bool manual);
+
+/**
+ * Claim: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
+ * Default: 5. Since API version 11.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_max_attempts(distkv_options *options,
+                                              uint32_t attempts);
+
+/**
+ * Claims the first ready job of a queue, and blocks while there is none. Since API version 11.
+ *
+ * @param queue   The name of the queue. Borrowed for the call.
+ * @param ttl_ms  How long the claim lasts without renewal, in milliseconds; at least 100.
+ * @param wait_ms Maximum wait in milliseconds; 0 for no limit. A ready job is claimed however short the wait is.
+ * @param options Options (max attempts, manual renewal), NULL for the defaults. Read during the call only.
+ * @param job     Receives the job; NULL if there was none in time, which is not an error, and on failure. Free it
+ *                with distkv_job_free, before the client.
+ * @return As distkv_client_enqueue.
+ */
+distkv_error *distkv_client_claim(const distkv_client *client,
+                                  distkv_slice queue,
+                                  uint64_t ttl_ms,
+                                  uint32_t wait_ms,
+                                  const distkv_options *options,
+                                  distkv_job **job);
+
+/**
+ * Asynchronous form of distkv_client_claim, with the same arguments. Cancel the future to stop waiting; freeing it
+ * does not. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_get_job returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_claim_async(const distkv_client *client,
+                                         distkv_slice queue,
+                                         uint64_t ttl_ms,
+                                         uint32_t wait_ms,
+                                         const distkv_options *options);
+
+/**
+ * Takes the result of distkv_client_claim_async. Blocks until the future is complete. A job that is never taken is
+ * retried when the future is freed. Since API version 11.
+ *
+ * @param job Receives the job; NULL if there was none in time, and on failure. Free it with distkv_job_free.
+ * @return As distkv_client_claim; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+ */
+distkv_error *distkv_future_get_job(const distkv_future *future,
+                                    distkv_job **job);
+
+/**
+ * Returns the id of a job, which is the same in every attempt. Borrowed, not NUL-terminated, and valid until
+ * distkv_job_free. Empty if `job` is NULL. Thread-safe. Since API version 11.
+ */
+distkv_slice distkv_job_id(const distkv_job *job);
+
+/**
+ * Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe. Since
+ * API version 11.
+ */
+distkv_slice distkv_job_value(const distkv_job *job);
+
+/**
+ * Returns how often a job has been claimed, including this time. 0 if `job` is NULL. Thread-safe. Since API
+ * version 11.
+ */
+uint32_t distkv_job_attempts(const distkv_job *job);
+
+/**
+ * Deletes a job, because it is done. The handle must still be freed. Since API version 11.
+ *
+ * @return As distkv_client_put; DISTKV_CONFLICT if the claim has ended.
+ */
+distkv_error *distkv_job_ack(const distkv_job *job);
+
+/**
+ * Asynchronous form of distkv_job_ack. The job may be freed before the future completes. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_job_ack_async(const distkv_job *job);
+
+/**
+ * Returns a job to the end of its queue after `delay_ms` milliseconds. After its last attempt it goes to the
+ * dead-letter list instead. The handle must still be freed. Since API version 11.
+ *
+ * @return As distkv_job_ack.
+ */
+distkv_error *distkv_job_retry(const distkv_job *job,
+                               uint64_t delay_ms);
+
+/**
+ * Asynchronous form of distkv_job_retry. The job may be freed before the future completes. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_job_retry_async(const distkv_job *job,
+                                      uint64_t delay_ms);
+
+/**
+ * Restarts the TTL of a claim; see distkv_options_set_manual_renewal. Since API version 11.
+ *
+ * @return As distkv_client_put; DISTKV_CONFLICT if the claim may have been lost.
+ */
+distkv_error *distkv_job_renew(const distkv_job *job);
+
+/**
+ * Asynchronous form of distkv_job_renew. The job may be freed before the future completes. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_job_renew_async(const distkv_job *job);
+
+/**
+ * Returns whether a claim may have ended: no renewal was confirmed for a whole TTL, the job was acknowledged,
+ * retried or deleted, or its client was closed. Once true, it stays true. true also if `job` is NULL, and in a
+ * forked child. Never blocks. Thread-safe. Since API version 11.
+ */
+bool distkv_job_is_lost(const distkv_job *job);
+
+/**
+ * Blocks until distkv_job_is_lost is true. Since API version 11.
+ *
+ * @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
+ * @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
+ * @return As distkv_lease_wait_lost.
+ */
+distkv_error *distkv_job_wait_lost(const distkv_job *job, uint32_t timeout_ms, bool *lost);
+
+/**
+ * Asynchronous form of distkv_job_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
+ * version 11.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_job_wait_lost_async(const distkv_job *job);
+
+/**
+ * Frees a job without blocking. Unless it was acknowledged or retried, or a call in flight does so, it is retried
+ * in the background. NULL does nothing; neither does a job claimed before a fork, in the child. No other thread may
+ * be using the handle. Since API version 11.
+ */
+void distkv_job_free(distkv_job *job);
+
+/**
+ * Adds a job to a queue when the transaction commits. The arguments are as for distkv_client_enqueue. Does not
+ * block. Since API version 11.
+ *
+ * @param id Receives the id of the job, NULL on failure. Free it with distkv_bytes_free. May be NULL.
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_enqueue(const distkv_transaction *transaction,
+                                         distkv_slice queue,
+                                         distkv_slice value,
+                                         uint64_t delay_ms,
+                                         distkv_bytes **id);
+
+/**
+ * Acknowledges a job when the transaction commits, so that its writes happen exactly once. If the claim is lost by
+ * then, the commit returns DISTKV_CONFLICT and is not retried. Does not block. Since API version 11.
+ *
+ * @return As distkv_transaction_put.
+ */
+distkv_error *distkv_transaction_ack(const distkv_transaction *transaction,
+                                     const distkv_job *job);
 
 /**
  * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
@@ -2632,6 +2803,187 @@ distkv_future *distkv_client_delete_prefix_keeping_locks_async(const distkv_clie
                                                                distkv_slice prefix,
                                                                bool allow_all,
                                                                const distkv_options *options);
+
+/**
+ * Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last byte
+ * separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or
+ * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds. For
+ * administrators only.
+ *
+ * DISTKV_INVALID_ARGUMENT if the prefix has keys, is reserved or overlaps another rule; DISTKV_UNSUPPORTED below
+ * feature level 9. Since API version 11.
+ *
+ * @param prefix 1 to 256 bytes. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_colocate(const distkv_client *client,
+                                     distkv_slice prefix,
+                                     uint32_t segments,
+                                     const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_colocate, with the same arguments. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_colocate_async(const distkv_client *client,
+                                            distkv_slice prefix,
+                                            uint32_t segments,
+                                            const distkv_options *options);
+
+/**
+ * Returns the rules that distkv_client_colocate has declared, oldest first. Since API version 11.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, [{"prefix": [byte values], "segments"}] (later versions may add
+ * fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_colocations_json(const distkv_client *client,
+                                             const distkv_options *options,
+                                             distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_colocations_json, with the same arguments. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_colocations_json_async(const distkv_client *client,
+                                                    const distkv_options *options);
+
+/**
+ * Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be created.
+ *
+ * DISTKV_INVALID_ARGUMENT for a name that is empty, has a "/" or more than 200 bytes; DISTKV_UNSUPPORTED below
+ * feature level 9. Since API version 11.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param value Any bytes. Borrowed for the call.
+ * @param delay_ms In milliseconds; 0 for none.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param id Receives the result, in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_enqueue(const distkv_client *client,
+                                    distkv_slice queue,
+                                    distkv_slice value,
+                                    uint64_t delay_ms,
+                                    const distkv_options *options,
+                                    distkv_bytes **id);
+
+/**
+ * Asynchronous form of distkv_client_enqueue, with the same arguments. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_enqueue_async(const distkv_client *client,
+                                           distkv_slice queue,
+                                           distkv_slice value,
+                                           uint64_t delay_ms,
+                                           const distkv_options *options);
+
+/**
+ * Counts the jobs of a queue, at a cost that does not depend on their number. Since API version 11.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, {"ready", "delayed", "claimed", "dead", "oldest_age_ms"} (later
+ * versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_queue_stats_json(const distkv_client *client,
+                                             distkv_slice queue,
+                                             const distkv_options *options,
+                                             distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_queue_stats_json, with the same arguments. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_queue_stats_json_async(const distkv_client *client,
+                                                    distkv_slice queue,
+                                                    const distkv_options *options);
+
+/**
+ * Returns the oldest `limit` jobs of a queue's dead-letter list. DISTKV_INVALID_ARGUMENT for a limit above
+ * 1,000. Since API version 11.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, [{"id", "value": [byte values], "attempts"}] (later versions may add
+ * fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_dead_jobs_json(const distkv_client *client,
+                                           distkv_slice queue,
+                                           uint32_t limit,
+                                           const distkv_options *options,
+                                           distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_dead_jobs_json, with the same arguments. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_dead_jobs_json_async(const distkv_client *client,
+                                                  distkv_slice queue,
+                                                  uint32_t limit,
+                                                  const distkv_options *options);
+
+/**
+ * Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+ * that list. Since API version 11.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param existed Receives the result, false on failure. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_requeue_job(const distkv_client *client,
+                                        distkv_slice queue,
+                                        distkv_slice id,
+                                        const distkv_options *options,
+                                        bool *existed);
+
+/**
+ * Asynchronous form of distkv_client_requeue_job, with the same arguments. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_requeue_job_async(const distkv_client *client,
+                                               distkv_slice queue,
+                                               distkv_slice id,
+                                               const distkv_options *options);
+
+/**
+ * Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed. Since API version
+ * 11.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param existed Receives the result, false on failure. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_delete_job(const distkv_client *client,
+                                       distkv_slice queue,
+                                       distkv_slice id,
+                                       const distkv_options *options,
+                                       bool *existed);
+
+/**
+ * Asynchronous form of distkv_client_delete_job, with the same arguments. Since API version 11.
+ *
+ * @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_delete_job_async(const distkv_client *client,
+                                              distkv_slice queue,
+                                              distkv_slice id,
+                                              const distkv_options *options);
 
 /**
  * Returns the status of the responding node and its cluster.
@@ -3521,10 +3873,11 @@ distkv_error *distkv_future_get_value(const distkv_future *future,
                                       uint64_t *revision);
 
 /**
- * Takes the result of distkv_client_delete_async, distkv_client_set_ttl_async, distkv_client_clear_ttl_async or
- * distkv_lock_release_async. Blocks until the future is complete.
+ * Takes the result of distkv_client_delete_async, distkv_client_set_ttl_async, distkv_client_clear_ttl_async,
+ * distkv_lock_release_async, distkv_client_requeue_job_async or distkv_client_delete_job_async. Blocks until the
+ * future is complete.
  *
- * @param existed Receives whether the key had a value or the lock was held, false on failure. May be NULL.
+ * @param existed Receives whether the key or job existed or the lock was held, false on failure. May be NULL.
  * @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
  * Thread-safe.
  */
@@ -3556,8 +3909,8 @@ distkv_error *distkv_future_get_json(const distkv_future *future,
                                      distkv_bytes **json);
 
 /**
- * Takes the result of distkv_client_create_token_async or distkv_node_metrics_async. Blocks until the future is
- * complete. Since API version 3.
+ * Takes the result of distkv_client_create_token_async, distkv_client_enqueue_async or distkv_node_metrics_async.
+ * Blocks until the future is complete. Since API version 3.
  *
  * @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
  *             distkv_bytes_free.

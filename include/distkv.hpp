@@ -10,11 +10,11 @@
 /// `error()` ask instead. That is all there is to exceptions: with -fno-exceptions the same programs compile, and
 /// `value()` ends the process where it would have thrown.
 ///
-/// Handles (node, client, scan, batch, checks, lease, lock, watch, future) can be moved, not copied, and free what they
+/// Handles (node, client, scan, batch, checks, lease, lock, job, watch, future) can be moved, not copied, and free what they
 /// hold. One that was moved from answers errc::invalid_argument. What they give (bytes, value, event) can be copied, and
 /// outlives them.
 ///
-/// Threads: nodes, clients, leases, locks, watches and futures may be used from any number of threads at once, but not
+/// Threads: nodes, clients, leases, locks, jobs, watches and futures may be used from any number of threads at once, but not
 /// be moved or destroyed meanwhile. A scan, batch or list of checks is for one thread at a time.
 ///
 /// fork(): handles made before a fork answer errc::forked in the child; it opens its own.
@@ -30,11 +30,13 @@
 #include "distkv/coordination.hpp"
 #include "distkv/error.hpp"
 #include "distkv/future.hpp"
+#include "distkv/job.hpp"
 #include "distkv/lease.hpp"
 #include "distkv/lock.hpp"
 #include "distkv/log.hpp"
 #include "distkv/node.hpp"
 #include "distkv/options.hpp"
+#include "distkv/queue.hpp"
 #include "distkv/scaling.hpp"
 #include "distkv/scan.hpp"
 #include "distkv/transaction.hpp"

@@ -11,7 +11,7 @@
  * any call over the network may also return DISTKV_UNAUTHENTICATED or DISTKV_PERMISSION_DENIED.
  *
  * Handles (distkv_options, distkv_node, distkv_client, distkv_scan, distkv_batch, distkv_answers,
- * distkv_transaction, distkv_checks, distkv_lease, distkv_lock, distkv_watch, distkv_event, distkv_future,
+ * distkv_transaction, distkv_checks, distkv_lease, distkv_lock, distkv_job, distkv_watch, distkv_event, distkv_future,
  * distkv_bytes, distkv_error) are allocated by the library. Free each exactly once with its _free function,
  * when no other thread is using it; freeing NULL does nothing. Closing does not free: calls on a closed
  * handle return DISTKV_CLOSED, while using a freed handle is undefined behaviour.
@@ -22,11 +22,11 @@
  * Bytes: inputs are copied or read during the call and never retained. The caller frees a returned
  * distkv_bytes. A returned distkv_slice is borrowed from its handle; each function documents the lifetime.
  *
- * Threads: nodes, clients, transactions, leases, locks, watches and futures are thread-safe. A scan is for
+ * Threads: nodes, clients, transactions, leases, locks, jobs, watches and futures are thread-safe. A scan is for
  * one thread at a time. Other handles may be read concurrently, but not while another thread modifies or
  * frees them.
  *
- * fork(): in the child, an inherited node, client, scan, transaction, lease, lock, watch or future returns
+ * fork(): in the child, an inherited node, client, scan, transaction, lease, lock, job, watch or future returns
  * DISTKV_FORKED, and freeing it does nothing, because its threads exist only in the parent. The parent is
  * unaffected and keeps its leases and locks. The child can open its own handles. If the parent had a node
  * on disk open at the fork, the child cannot open one. If it ever had, the child's exit() skips the exit

@@ -3,6 +3,7 @@
 #ifndef DISTKV_CALLS_HPP
 #define DISTKV_CALLS_HPP
 
+#include <chrono>
 #include <cstdint>
 #include <string>
 
@@ -108,6 +109,151 @@ public:
         const auto take = take_number<std::uint64_t, distkv_future_get_count>;
         return detail::begin(timeout, take, [&](const distkv_options *given) {
             return distkv_client_delete_prefix_keeping_locks_async(c_client(), prefix, allow_all, given);
+        });
+    }
+
+    /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
+    /// byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
+    /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
+    /// succeeds. For administrators only.
+    ///
+    /// errc::invalid_argument if the prefix has keys, is reserved or overlaps another rule; errc::unsupported
+    /// below feature level 9.
+    result<void> colocate(slice prefix, std::uint32_t segments = 1, time_limit timeout = {}) const
+    {
+        return outcome(settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_colocate(c_client(), prefix, segments, given);
+        }));
+    }
+    future<void> colocate_async(slice prefix, std::uint32_t segments = 1, time_limit timeout = {}) const
+    {
+        const auto take = take_nothing;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_colocate_async(c_client(), prefix, segments, given);
+        });
+    }
+
+    /// Returns the rules that colocate has declared, oldest first.
+    ///
+    /// distkv_client_colocations_json describes the arguments and the JSON.
+    result<std::string> colocations_json(time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_colocations_json(c_client(), given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> colocations_json_async(time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_colocations_json_async(c_client(), given);
+        });
+    }
+
+    /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
+    /// created.
+    ///
+    /// errc::invalid_argument for a name that is empty, has a "/" or more than 200 bytes; errc::unsupported below
+    /// feature level 9.
+    result<std::string> enqueue(
+        slice queue,
+        slice value,
+        std::chrono::milliseconds delay = {},
+        time_limit timeout = {}
+    ) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_enqueue(c_client(), queue, value, to_ttl(delay), given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> enqueue_async(
+        slice queue,
+        slice value,
+        std::chrono::milliseconds delay = {},
+        time_limit timeout = {}
+    ) const
+    {
+        const auto take = take_string<distkv_future_get_text>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_enqueue_async(c_client(), queue, value, to_ttl(delay), given);
+        });
+    }
+
+    /// Counts the jobs of a queue, at a cost that does not depend on their number.
+    ///
+    /// distkv_client_queue_stats_json describes the arguments and the JSON.
+    result<std::string> queue_stats_json(slice queue, time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_queue_stats_json(c_client(), queue, given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> queue_stats_json_async(slice queue, time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_queue_stats_json_async(c_client(), queue, given);
+        });
+    }
+
+    /// Returns the oldest `limit` jobs of a queue's dead-letter list. errc::invalid_argument for a limit above
+    /// 1,000.
+    ///
+    /// distkv_client_dead_jobs_json describes the arguments and the JSON.
+    result<std::string> dead_jobs_json(slice queue, std::uint32_t limit = 100, time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_dead_jobs_json(c_client(), queue, limit, given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> dead_jobs_json_async(slice queue, std::uint32_t limit = 100, time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_dead_jobs_json_async(c_client(), queue, limit, given);
+        });
+    }
+
+    /// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+    /// that list.
+    result<bool> requeue_job(slice queue, slice id, time_limit timeout = {}) const
+    {
+        bool output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_requeue_job(c_client(), queue, id, given, &output);
+        });
+        return outcome(failure, output);
+    }
+    future<bool> requeue_job_async(slice queue, slice id, time_limit timeout = {}) const
+    {
+        const auto take = take_number<bool, distkv_future_get_existed>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_requeue_job_async(c_client(), queue, id, given);
+        });
+    }
+
+    /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
+    result<bool> erase_job(slice queue, slice id, time_limit timeout = {}) const
+    {
+        bool output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_delete_job(c_client(), queue, id, given, &output);
+        });
+        return outcome(failure, output);
+    }
+    future<bool> erase_job_async(slice queue, slice id, time_limit timeout = {}) const
+    {
+        const auto take = take_number<bool, distkv_future_get_existed>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_delete_job_async(c_client(), queue, id, given);
         });
     }
 

@@ -7,6 +7,8 @@
 #include <chrono>
 #include <cstdint>
 #include <optional>
+#include <string>
+#include <utility>
 
 #include "bytes.hpp"
 #include "error.hpp"
@@ -14,6 +16,7 @@
 #include "lease.hpp"
 #include "lock.hpp"
 #include "options.hpp"
+#include "queue.hpp"
 #include "settings.hpp"
 #include "watch.hpp"
 
@@ -291,6 +294,11 @@ public:
             options, take_handle<distkv::watch, distkv_watch, distkv_future_get_watch>,
             [&](const distkv_options *converted) { return distkv_client_watch_async(client_handle(), converted); });
     }
+
+    /// The queue with this name, which has 1 to 200 bytes and no "/". Makes no network call; queues need not be created.
+    distkv::queue queue(std::string name) const & { return {client_handle(), std::move(name)}; }
+    /// The queue would outlive a temporary client.
+    distkv::queue queue(std::string name) const && = delete;
 
 private:
     const distkv_client *client_handle() const noexcept { return static_cast<const Client *>(this)->handle(); }

@@ -114,6 +114,18 @@ struct lock_options {
     bool manual_renewal = false;
 };
 
+/// The options of queue::claim.
+struct claim_options {
+    /// How long to wait for a job. By default there is no limit.
+    time_limit wait = {};
+    /// How long the claim lasts without renewal; at least 100 ms.
+    std::chrono::milliseconds ttl = std::chrono::seconds(30);
+    /// A job that was claimed this often, 5 by default, and not acknowledged goes to the dead-letter list.
+    std::optional<std::uint32_t> max_attempts = {};
+    /// Only job::renew renews the claim, so a consumer that hangs loses it.
+    bool manual_renewal = false;
+};
+
 /// The options of client::lease_with.
 struct lease_options {
     /// How long it lasts without renewal.

@@ -28,7 +28,7 @@ inline std::uint32_t to_wait(time_limit timeout) noexcept
     return timeout ? std::max<std::uint32_t>(to_ms(*timeout), 1) : 0;
 }
 
-/// A TTL for the C interface. A negative one becomes 0, which the library rejects.
+/// A TTL or delay for the C interface. A negative one becomes 0, which the library rejects as a TTL.
 inline std::uint64_t to_ttl(std::chrono::milliseconds time) noexcept
 {
     return static_cast<std::uint64_t>(std::max<std::chrono::milliseconds::rep>(time.count(), 0));
@@ -98,6 +98,11 @@ public:
     settings(const lock_options &options)
     {
         text(distkv_options_set_label, options.label);
+        flag(distkv_options_set_manual_renewal, options.manual_renewal);
+    }
+    settings(const claim_options &options)
+    {
+        set(distkv_options_set_max_attempts, options.max_attempts);
         flag(distkv_options_set_manual_renewal, options.manual_renewal);
     }
     settings(const lease_options &options)

@@ -10,6 +10,7 @@
 #include <initializer_list>
 #include <memory>
 #include <optional>
+#include <string>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -18,6 +19,7 @@
 #include "bytes.hpp"
 #include "error.hpp"
 #include "future.hpp"
+#include "job.hpp"
 #include "options.hpp"
 #include "settings.hpp"
 
@@ -163,6 +165,18 @@ public:
     {
         return detail::outcome(distkv_transaction_fence(handle_, detail::to_fence(held)));
     }
+
+    /// Adds a job to the queue with this name when the transaction commits, and returns its id.
+    result<std::string> enqueue(slice name, slice value, std::chrono::milliseconds delay = {}) const
+    {
+        distkv_bytes *id = nullptr;
+        distkv_error *failure = distkv_transaction_enqueue(handle_, name, value, detail::to_ttl(delay), &id);
+        return detail::outcome(failure, detail::to_text(id));
+    }
+
+    /// Acknowledges a job when the transaction commits. If its claim is lost, the transaction fails with errc::conflict
+    /// and is not retried.
+    result<void> ack(const job &done) const { return detail::outcome(distkv_transaction_ack(handle_, done.handle())); }
 
     /// Buffers a delete. After a failure the commit fails too.
     result<void> erase(slice key) const { return detail::outcome(distkv_transaction_delete(handle_, key)); }

@@ -50,6 +50,7 @@ from ._native import (
     Check,
     Client,
     Event,
+    Job,
     Lease,
     Lock,
     Node,
@@ -62,10 +63,13 @@ from ._native import (
     restore,
     verify_backup,
 )
+from ._queue import Queue
 from ._reports import (
     # BEGIN GENERATED: python_imports
     AccessList,
     BackupInfo,
+    Colocation,
+    DeadJob,
     Grant,
     Member,
     MemberLevel,
@@ -76,6 +80,7 @@ from ._reports import (
     PlannedLoad,
     PlannedMove,
     PlannedSplit,
+    QueueStats,
     Ring,
     RoleInfo,
     Scaling,
@@ -94,6 +99,8 @@ __all__ = [
     # BEGIN GENERATED: python_exports
     "AccessList",
     "BackupInfo",
+    "Colocation",
+    "DeadJob",
     "Grant",
     "Member",
     "MemberLevel",
@@ -104,6 +111,7 @@ __all__ = [
     "PlannedLoad",
     "PlannedMove",
     "PlannedSplit",
+    "QueueStats",
     "Ring",
     "RoleInfo",
     "Scaling",
@@ -128,6 +136,7 @@ __all__ = [
     "ForkedError",
     "InternalError",
     "InvalidArgumentError",
+    "Job",
     "Lease",
     "Lock",
     "Map",
@@ -137,6 +146,7 @@ __all__ = [
     "NotFoundError",
     "OverloadedError",
     "PermissionDeniedError",
+    "Queue",
     "Scan",
     "SessionExpiredError",
     "StorageFullError",

@@ -8,8 +8,11 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from ._reports import (
     AccessList,
+    Colocation,
+    DeadJob,
     Member,
     Plan,
+    QueueStats,
     Ring,
     Scaling,
     ScalingPlan,
@@ -81,6 +84,54 @@ class ForwardedMethods:
 
         An empty prefix fails with InvalidArgumentError unless `allow_all` is set."""
         result: int = await self._client.delete_prefix_keeping_locks(prefix, allow_all=allow_all, timeout=timeout)
+        return result
+
+    async def colocate(self, prefix: _Bytes, segments: int = 1, *, timeout: Duration | None = None) -> None:
+        """Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
+        byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
+        or transaction within a group involves only its partition. The rule is permanent, and repeating it
+        succeeds. For administrators only.
+
+        InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule; UnsupportedError below
+        feature level 9."""
+        await self._client.colocate(prefix, segments, timeout=timeout)
+
+    async def colocations(self, *, timeout: Duration | None = None) -> list[Colocation]:
+        """Returns the rules that `colocate()` has declared, oldest first."""
+        result: list[Colocation] = await self._client.colocations(timeout=timeout)
+        return result
+
+    async def enqueue(
+        self, queue: _Bytes, value: _Bytes, *, delay: Duration = 0.0, timeout: Duration | None = None
+    ) -> str:
+        """Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
+        created.
+
+        InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes; UnsupportedError below
+        feature level 9."""
+        result: str = await self._client.enqueue(queue, value, delay=delay, timeout=timeout)
+        return result
+
+    async def queue_stats(self, queue: _Bytes, *, timeout: Duration | None = None) -> QueueStats:
+        """Counts the jobs of a queue, at a cost that does not depend on their number."""
+        result: QueueStats = await self._client.queue_stats(queue, timeout=timeout)
+        return result
+
+    async def dead_jobs(self, queue: _Bytes, limit: int = 100, *, timeout: Duration | None = None) -> list[DeadJob]:
+        """Returns the oldest `limit` jobs of a queue's dead-letter list. InvalidArgumentError for a limit above
+        1,000."""
+        result: list[DeadJob] = await self._client.dead_jobs(queue, limit, timeout=timeout)
+        return result
+
+    async def requeue_job(self, queue: _Bytes, id: str, *, timeout: Duration | None = None) -> bool:
+        """Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+        that list."""
+        result: bool = await self._client.requeue_job(queue, id, timeout=timeout)
+        return result
+
+    async def delete_job(self, queue: _Bytes, id: str, *, timeout: Duration | None = None) -> bool:
+        """Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed."""
+        result: bool = await self._client.delete_job(queue, id, timeout=timeout)
         return result
 
     async def status(self) -> Status:

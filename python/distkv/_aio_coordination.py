@@ -93,19 +93,15 @@ class Watch:
         return repr(self._native).replace("distkv.", "distkv.aio.", 1)
 
 
-class _Renewed:
-    """What a lease and a lock have in common."""
+class Renewed:
+    """What a lease, a lock and a job have in common."""
 
-    def __init__(self, native: Any, end: Callable[[], Awaitable[object]]) -> None:
-        # The extension module looks for this attribute in the arguments `lease` and `fence`.
+    def __init__(self, native: Any) -> None:
+        # The extension module looks for this attribute in the arguments `lease`, `fence` and `job`.
         self._native = native
-        self._end = end
-
-    def __del__(self) -> None:
-        self._native._warn_if_held()
 
     async def renew(self) -> None:
-        """Restarts the TTL. ConflictError for a lock, or NotFoundError for a lease, that may have been lost."""
+        """Restarts the TTL. ConflictError for a lock or job, or NotFoundError for a lease, that may have been lost."""
         await self._native.renew()
 
     @property
@@ -126,6 +122,20 @@ class _Renewed:
         self._native.__enter__()
         return self
 
+    def __repr__(self) -> str:
+        return repr(self._native).replace("distkv.", "distkv.aio.", 1)
+
+
+class _Held(Renewed):
+    """A lease or a lock, which every block ends in the same way."""
+
+    def __init__(self, native: Any, end: Callable[[], Awaitable[object]]) -> None:
+        super().__init__(native)
+        self._end = end
+
+    def __del__(self) -> None:
+        self._native._warn_if_held()
+
     async def __aexit__(self, *exception: object) -> None:
         try:
             await self._end()
@@ -136,11 +146,8 @@ class _Renewed:
             if all(item is None for item in exception):
                 raise
 
-    def __repr__(self) -> str:
-        return repr(self._native).replace("distkv.", "distkv.aio.", 1)
 
-
-class Lease(_Renewed):
+class Lease(_Held):
     """Keeps the keys that are put with `lease=` alive; see `distkv.Lease`. Renewal does not need the event loop."""
 
     __module__ = "distkv.aio"
@@ -163,7 +170,7 @@ class Lease(_Renewed):
         await self._native.revoke()
 
 
-class Lock(_Renewed):
+class Lock(_Held):
     """An acquired lock, or the leadership of an election; see `distkv.Lock`. Renewal does not need the event loop."""
 
     __module__ = "distkv.aio"

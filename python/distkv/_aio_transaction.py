@@ -16,14 +16,14 @@ from ._native import Check
 from ._types import Duration
 
 if TYPE_CHECKING:
-    from ._native import _Bytes, _Fence, _Lease, _Write
+    from ._native import _Bytes, _Fence, _Job, _Lease, _Write
 
 _T = TypeVar("_T")
 
 
 class Transaction:
     """One attempt of a transaction; see `distkv.Transaction`. Reads are awaited and may run concurrently.
-    `put`, `delete` and `fence` only buffer, so they are not awaited."""
+    `put`, `delete`, `fence`, `enqueue` and `ack` only buffer, so they are not awaited."""
 
     __module__ = "distkv.aio"
 
@@ -101,6 +101,14 @@ class Transaction:
     def fence(self, lock: _Fence) -> None:
         """Makes the commit depend on a lock: `transact` raises ConflictError if it is no longer held."""
         self._attempt.fence(lock)
+
+    def enqueue(self, queue: _Bytes, value: _Bytes, *, delay: Duration = 0.0) -> str:
+        """Adds a job to the queue with this name when the transaction commits, and returns its id."""
+        return cast(str, self._attempt.enqueue(queue, value, delay=delay))
+
+    def ack(self, job: _Job) -> None:
+        """Acknowledges a job when the transaction commits: `transact` raises ConflictError if its claim is lost."""
+        self._attempt.ack(job)
 
 
 class TransactionMethods:

@@ -12,13 +12,18 @@ from typing_extensions import Buffer
 
 from ._aio_coordination import Lease as _AsyncLease
 from ._aio_coordination import Lock as _AsyncLock
+from ._aio_queue import Job as _AsyncJob
 from ._by_key import ByKey
 from ._coordination import Fence, Ttl
 from ._entry import Entry
+from ._queue import Queue
 from ._reports import (
     AccessList,
+    Colocation,
+    DeadJob,
     Member,
     Plan,
+    QueueStats,
     Ring,
     Scaling,
     ScalingPlan,
@@ -40,6 +45,7 @@ __all__ = [
     "Check",
     "Client",
     "Event",
+    "Job",
     "Lease",
     "Lock",
     "Node",
@@ -66,6 +72,7 @@ _Bytes: TypeAlias = Buffer | str
 _Change: TypeAlias = tuple[Literal["put"], _Bytes, _Bytes] | tuple[Literal["delete"], _Bytes]
 _Lease: TypeAlias = Lease | _AsyncLease | int
 _Fence: TypeAlias = Lock | _AsyncLock | Fence
+_Job: TypeAlias = Job | _AsyncJob
 
 class _Expiry(TypedDict, total=False):
     ttl: Duration | None
@@ -797,6 +804,19 @@ class Client(MutableMapping[bytes, bytes]):
             ...     next(leaders).value
             b'10.0.0.1:80'
         """
+    def queue(self, name: _Bytes) -> Queue:
+        """Returns the `Queue` with this name, without a network call. Queues need not be created.
+
+        >>> mail = db.queue("mail")
+        >>> job_id = mail.put("hello")
+        >>> with mail.claim() as job:
+        ...     job.value, job.attempts
+        (b'hello', 1)
+        """
+    def _claim(
+        self, queue: _Bytes, timeout: Duration | None, ttl: Duration, max_attempts: int, manual_renewal: bool
+    ) -> Job | None:
+        """Implements `Queue.claim`."""
     def __getitem__(self, key: _Bytes, /) -> bytes: ...
     def __setitem__(self, key: _Bytes, value: _Bytes, /) -> None: ...
     def __delitem__(self, key: _Bytes, /) -> None: ...
@@ -901,6 +921,40 @@ class Client(MutableMapping[bytes, bytes]):
 
         An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
         """
+    def colocate(self, prefix: _Bytes, segments: int = 1, *, timeout: Duration | None = None) -> None:
+        """Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
+        byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
+        or transaction within a group involves only its partition. The rule is permanent, and repeating it
+        succeeds. For administrators only.
+
+        InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule; UnsupportedError below
+        feature level 9.
+
+            >>> db.colocate("user/", segments=1)
+            >>> db.colocations()
+            [Colocation(prefix=b'user/', segments=1)]
+        """
+    def colocations(self, *, timeout: Duration | None = None) -> list[Colocation]:
+        """Returns the rules that `colocate()` has declared, oldest first."""
+    def enqueue(self, queue: _Bytes, value: _Bytes, *, delay: Duration = 0.0, timeout: Duration | None = None) -> str:
+        """Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
+        created.
+
+        InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes; UnsupportedError below
+        feature level 9.
+        """
+    def queue_stats(self, queue: _Bytes, *, timeout: Duration | None = None) -> QueueStats:
+        """Counts the jobs of a queue, at a cost that does not depend on their number."""
+    def dead_jobs(self, queue: _Bytes, limit: int = 100, *, timeout: Duration | None = None) -> list[DeadJob]:
+        """Returns the oldest `limit` jobs of a queue's dead-letter list. InvalidArgumentError for a limit above
+        1,000.
+        """
+    def requeue_job(self, queue: _Bytes, id: str, *, timeout: Duration | None = None) -> bool:
+        """Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+        that list.
+        """
+    def delete_job(self, queue: _Bytes, id: str, *, timeout: Duration | None = None) -> bool:
+        """Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed."""
     def status(self) -> Status:
         """Returns the status of the responding node and its cluster.
 
@@ -1191,6 +1245,14 @@ class Transaction:
         """Makes the commit depend on a `Lock` or `Fence`. If that lock is no longer held, `transact` raises
         ConflictError without another attempt. Does not block.
         """
+    def enqueue(self, queue: _Bytes, value: _Bytes, *, delay: Duration = 0.0) -> str:
+        """Adds a job to the queue with this name when the transaction commits, and returns its id. Does not block.
+        `delay` is as for `Queue.put`.
+        """
+    def ack(self, job: _Job) -> None:
+        """Acknowledges a `Job` when the transaction commits, so that its writes happen exactly once. If the claim is
+        lost by then, `transact` raises ConflictError without another attempt. Does not block.
+        """
 
 @final
 class Event:
@@ -1295,6 +1357,41 @@ class Lock:
         """Releases the lock, and returns whether it was still held."""
     def resign(self) -> bool:
         """Gives up the leadership of an election; the same as `release`."""
+    def __enter__(self) -> Self: ...
+    def __exit__(self, *exception: BaseException | type[BaseException] | TracebackType | None) -> None: ...
+
+@final
+class Job:
+    """A claimed job; `Queue.claim` returns it. Any thread may use it.
+
+    The claim is renewed in the background, without the GIL. Unless the job was acknowledged or retried already,
+    its `with` block acknowledges it on success and retries it on an exception. Garbage collection and interpreter
+    exit retry it too.
+    """
+    @property
+    def id(self) -> str:
+        """The job's id, which is the same in every attempt."""
+    @property
+    def value(self) -> bytes:
+        """The job's value."""
+    @property
+    def attempts(self) -> int:
+        """How often the job has been claimed, including this time."""
+    @property
+    def lost(self) -> bool:
+        """Whether the claim may have ended: the job was acknowledged, retried or deleted, its client was closed, or no
+        renewal was confirmed for a whole TTL. Once true, it stays true.
+        """
+    def wait_lost(self, timeout: Duration | None = None) -> bool:
+        """Waits until `lost` is true, for at most `timeout` seconds (None: no limit), and returns `lost`."""
+    def ack(self) -> None:
+        """Deletes the job, because it is done. ConflictError if the claim has ended."""
+    def retry(self, delay: Duration = 0.0) -> None:
+        """Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list
+        instead. ConflictError if the claim has ended.
+        """
+    def renew(self) -> None:
+        """Restarts the TTL, as `manual_renewal=True` requires. ConflictError if the claim may have been lost."""
     def __enter__(self) -> Self: ...
     def __exit__(self, *exception: BaseException | type[BaseException] | TracebackType | None) -> None: ...
 

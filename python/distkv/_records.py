@@ -19,6 +19,7 @@ _READERS: dict[str, Callable[[Any], Any]] = {
     "from_node": itemgetter("from"),
     "to_node": itemgetter("to"),
     "dead_node_timeout": lambda record: record["dead_node_timeout_ms"] / 1000,
+    "oldest_age": lambda record: record["oldest_age_ms"] / 1000,
 }
 
 

@@ -362,3 +362,41 @@ class BackupInfo:
     """The number of users, without `root`."""
     file_bytes: int
     """The size of the backup."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Colocation:
+    """A rule that keeps related keys in one partition."""
+
+    prefix: bytes
+    """The prefix of the keys that it applies to. Its last byte separates the segments."""
+    segments: int
+    """How many segments after the prefix name a group. With 0, the whole prefix is one group."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueStats:
+    """The jobs of a queue."""
+
+    ready: int
+    """Jobs that can be claimed now: the depth of the queue."""
+    delayed: int
+    """Jobs whose delay has not ended."""
+    claimed: int
+    """Jobs that consumers are working on."""
+    dead: int
+    """Jobs in the dead-letter list."""
+    oldest_age: float
+    """How long the first ready job has been ready; zero if there is none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeadJob:
+    """A job in the dead-letter list."""
+
+    id: str
+    """Its id."""
+    value: bytes
+    """Its value."""
+    attempts: int
+    """How often it was claimed."""

@@ -43,6 +43,7 @@ from ._aio_coordination import CoordinationMethods as _CoordinationMethods
 from ._aio_coordination import Lease, Lock, Watch
 from ._aio_mapping import MappingMethods as _MappingMethods
 from ._aio_mutex import Mutex
+from ._aio_queue import Job, Queue
 from ._aio_scan import Scan
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
@@ -54,7 +55,10 @@ from ._settings import ClientSettings as _ClientSettings
 from ._settings import Settings as _Settings
 from ._types import Addresses, Duration, FilePath
 
-__all__ = ["Client", "Lease", "Lock", "Mutex", "Node", "Scan", "Transaction", "Watch", "connect", "open", "restore", "verify_backup"]
+__all__ = [
+    "Client", "Job", "Lease", "Lock", "Mutex", "Node", "Queue", "Scan", "Transaction", "Watch",
+    "connect", "open", "restore", "verify_backup",
+]
 
 if TYPE_CHECKING:
     from _typeshed import SupportsKeysAndGetItem
@@ -78,6 +82,10 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         self._sync = client
         # The same, whose calls come to futures of the event loop that runs.
         self._client: Any = cast(Any, client)._awaiting()
+
+    def queue(self, name: _Bytes) -> Queue:
+        """Returns the `Queue` with this name. It makes no network call, so it is not awaited."""
+        return Queue(self, name)
 
     async def put(
         self,

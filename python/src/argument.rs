@@ -47,7 +47,8 @@ pub(crate) use by_type;
 
 by_type! {
     by by_partition consistency copy data_dir if_absent if_revision initial keep_ttl keys_only label limit
-    manual_renewal mark_synced partitions path prefer replication_factor reverse revision revision_floor shared
+    manual_renewal mark_synced max_attempts partitions path prefer replication_factor reverse revision
+    revision_floor shared
 }
 
 fn optional<T>(
@@ -68,6 +69,10 @@ pub fn timeout(given: &Bound<'_, PyAny>) -> PyResult<Option<f64>> {
 /// The `timeout` of `connect`, which cannot be None.
 pub fn connect_timeout(given: &Bound<'_, PyAny>) -> PyResult<f64> {
     convert::duration(given).map_err(|error| named(given.py(), "timeout", error))
+}
+
+pub fn delay(given: &Bound<'_, PyAny>) -> PyResult<f64> {
+    convert::duration(given).map_err(|error| named(given.py(), "delay", error))
 }
 
 pub fn dead_node_timeout(given: &Bound<'_, PyAny>) -> PyResult<Option<f64>> {

@@ -116,6 +116,146 @@ impl Client {
         })
     }
 
+    /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
+    /// byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
+    /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
+    /// succeeds. For administrators only.
+    ///
+    /// InvalidArgumentError if the prefix has keys, is reserved or overlaps another rule; UnsupportedError below
+    /// feature level 9.
+    ///
+    ///     >>> db.colocate("user/", segments=1)
+    ///     >>> db.colocations()
+    ///     [Colocation(prefix=b'user/', segments=1)]
+    #[pyo3(signature = (prefix, segments=1, *, timeout=None))]
+    fn colocate<'py>(
+        &self,
+        py: Python<'py>,
+        prefix: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = named::segments)] segments: i64,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let prefix = convert::bytes("prefix", prefix)?;
+            let segments = convert::number(py, "segments", segments)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.colocate(prefix, segments, options);
+            self.call(py, start, |py, ()| Ok(py.None()))
+        })
+    }
+
+    /// Returns the rules that `colocate()` has declared, oldest first.
+    #[pyo3(signature = (*, timeout=None))]
+    fn colocations<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.colocations(options);
+            self.call(py, start, |py, result| {
+                object(py, convert::record(py, "Colocation", &result)?)
+            })
+        })
+    }
+
+    /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
+    /// created.
+    ///
+    /// InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes; UnsupportedError below
+    /// feature level 9.
+    #[pyo3(signature = (queue, value, *, delay=0.0, timeout=None))]
+    fn enqueue<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        value: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::delay)] delay: f64,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let value = convert::bytes("value", value)?;
+            let delay = convert::seconds(py, "delay", delay)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.enqueue(queue, value, delay, options);
+            self.call(py, start, number)
+        })
+    }
+
+    /// Counts the jobs of a queue, at a cost that does not depend on their number.
+    #[pyo3(signature = (queue, *, timeout=None))]
+    fn queue_stats<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.queue_stats(queue, options);
+            self.call(py, start, |py, result| {
+                object(py, convert::record(py, "QueueStats", &result)?)
+            })
+        })
+    }
+
+    /// Returns the oldest `limit` jobs of a queue's dead-letter list. InvalidArgumentError for a limit above
+    /// 1,000.
+    #[pyo3(signature = (queue, limit=100, *, timeout=None))]
+    fn dead_jobs<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = named::limit)] limit: i64,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let limit = convert::number(py, "limit", limit)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.dead_jobs(queue, limit, options);
+            self.call(py, start, |py, result| object(py, convert::record(py, "DeadJob", &result)?))
+        })
+    }
+
+    /// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+    /// that list.
+    #[pyo3(signature = (queue, id, *, timeout=None))]
+    fn requeue_job<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = named::id)] id: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.requeue_job(queue, id, options);
+            self.call(py, start, number)
+        })
+    }
+
+    /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
+    #[pyo3(signature = (queue, id, *, timeout=None))]
+    fn delete_job<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = named::id)] id: String,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.delete_job(queue, id, options);
+            self.call(py, start, number)
+        })
+    }
+
     /// Returns the status of the responding node and its cluster.
     ///
     ///     >>> status = db.status()
@@ -673,7 +813,7 @@ mod named {
     use pyo3::prelude::*;
 
     crate::argument::by_type! {
-        allow_all auto_split by consistency force id keep_ttl max_dead_fraction moves_per_node node partition
-        paused permission prefer replication_factor role user with_nodes without_nodes
+        allow_all auto_split by consistency force id keep_ttl limit max_dead_fraction moves_per_node node
+        partition paused permission prefer replication_factor role segments user with_nodes without_nodes
     }
 }

@@ -120,8 +120,8 @@ fn fence_class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
     CLASS.import(py, "distkv._coordination", "Fence")
 }
 
-/// The native handle inside a lease or lock of `distkv.aio`; any other object unchanged.
-fn unwrapped<'py>(given: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+/// The native handle inside a lease, lock or job of `distkv.aio`; any other object unchanged.
+pub fn unwrapped<'py>(given: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
     Ok(given.getattr_opt(intern!(given.py(), "_native"))?.unwrap_or_else(|| given.clone()))
 }
 

@@ -16,7 +16,7 @@ use crate::handle::{Handle, Resource, get};
 use crate::misuse;
 use crate::wait::{wait, wait_for};
 
-/// How long interpreter shutdown waits to end a lease or lock. After that, its TTL ends it.
+/// How long interpreter shutdown waits to end a lease, lock or claim. After that, its TTL ends it.
 pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
 impl Resource for api::Lease {

@@ -29,6 +29,7 @@ mod errors;
 mod expiry;
 mod gevent;
 mod handle;
+mod job;
 mod lease;
 mod lock;
 mod logs;
@@ -68,6 +69,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<watch::Event>()?;
     module.add_class::<lease::Lease>()?;
     module.add_class::<lock::Lock>()?;
+    module.add_class::<job::Job>()?;
     module.add_class::<opening::Awaited>()?;
     module.add_class::<gevent::Wakeups>()?;
     module.add_function(wrap_pyfunction!(argument::timeout_seconds, module)?)?;

@@ -13,7 +13,7 @@ use pyo3::types::PyBytes;
 use crate::client::{Client, number, object};
 use crate::errors::{guard, raise};
 use crate::handle::{Handle, Resource, get};
-use crate::{argument, check, convert, expiry, many, misuse};
+use crate::{argument, check, convert, expiry, job, many, misuse};
 
 impl Resource for api::Transaction {
     const NAME: &'static str = "transaction";
@@ -206,6 +206,33 @@ impl Transaction {
         guard(py, || {
             let key = self.written("key", key)?;
             raise(py, get(py, &self.handle)?.delete(key))
+        })
+    }
+
+    /// Adds a job to the queue with this name when the transaction commits, and returns its id. Does not block.
+    /// `delay` is as for `Queue.put`.
+    #[pyo3(signature = (queue, value, *, delay=None), text_signature = "($self, queue, value, *, delay=0.0)")]
+    fn enqueue(
+        &self,
+        py: Python<'_>,
+        queue: &Bound<'_, PyAny>,
+        value: &Bound<'_, PyAny>,
+        delay: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<String> {
+        guard(py, || {
+            let (queue, value) = (self.written("queue", queue)?, self.written("value", value)?);
+            let delay = self.required(py, delay.map_or(Ok(0.0), argument::delay))?;
+            let delay = self.required(py, convert::seconds(py, "delay", delay))?;
+            raise(py, get(py, &self.handle)?.enqueue(queue, value, delay))
+        })
+    }
+
+    /// Acknowledges a `Job` when the transaction commits, so that its writes happen exactly once. If the claim is
+    /// lost by then, `transact` raises ConflictError without another attempt. Does not block.
+    fn ack(&self, py: Python<'_>, job: &Bound<'_, PyAny>) -> PyResult<()> {
+        guard(py, || {
+            let job = self.required(py, job::claimed(job))?;
+            raise(py, get(py, &self.handle)?.ack(&job))
         })
     }
 

@@ -215,6 +215,351 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks_async(
     distkv_future::begin(start, |count| Ok(Count(count)))
 }
 
+/// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last byte
+/// separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or
+/// transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds. For
+/// administrators only.
+///
+/// DISTKV_INVALID_ARGUMENT if the prefix has keys, is reserved or overlaps another rule; DISTKV_UNSUPPORTED below
+/// feature level 9. Since API version 11.
+///
+/// @param prefix 1 to 256 bytes. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_colocate(
+    client: *const distkv_client,
+    prefix: distkv_slice,
+    segments: u32,
+    options: *const distkv_options,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let prefix = bytes::copy(prefix, "prefix", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.colocate(prefix, segments, options))
+    };
+    guard::call(|| guard::wait(start))
+}
+
+/// Asynchronous form of distkv_client_colocate, with the same arguments. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_colocate_async(
+    client: *const distkv_client,
+    prefix: distkv_slice,
+    segments: u32,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let prefix = bytes::copy(prefix, "prefix", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.colocate(prefix, segments, options))
+    };
+    distkv_future::begin(start, Ok)
+}
+
+/// Returns the rules that distkv_client_colocate has declared, oldest first. Since API version 11.
+///
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, [{"prefix": [byte values], "segments"}] (later versions may add
+/// fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_colocations_json(
+    client: *const distkv_client,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.colocations(options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_colocations_json, with the same arguments. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_colocations_json_async(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.colocations(options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
+/// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be created.
+///
+/// DISTKV_INVALID_ARGUMENT for a name that is empty, has a "/" or more than 200 bytes; DISTKV_UNSUPPORTED below
+/// feature level 9. Since API version 11.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param value Any bytes. Borrowed for the call.
+/// @param delay_ms In milliseconds; 0 for none.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param id Receives the result, in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+/// distkv_bytes_free. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_enqueue(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    value: distkv_slice,
+    delay_ms: u64,
+    options: *const distkv_options,
+    id: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let value = bytes::copy(value, "value", api::limits::VALUE_BYTES)?;
+        let delay = std::time::Duration::from_millis(delay_ms);
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.enqueue(queue, value, delay, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(id, ptr::null_mut());
+        let result = guard::wait(start)?.into();
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_enqueue, with the same arguments. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_enqueue_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    value: distkv_slice,
+    delay_ms: u64,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let value = bytes::copy(value, "value", api::limits::VALUE_BYTES)?;
+        let delay = std::time::Duration::from_millis(delay_ms);
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.enqueue(queue, value, delay, options))
+    };
+    distkv_future::begin(start, Ok)
+}
+
+/// Counts the jobs of a queue, at a cost that does not depend on their number. Since API version 11.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, {"ready", "delayed", "claimed", "dead", "oldest_age_ms"} (later
+/// versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_queue_stats_json(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.queue_stats(queue, options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_queue_stats_json, with the same arguments. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_queue_stats_json_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.queue_stats(queue, options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
+/// Returns the oldest `limit` jobs of a queue's dead-letter list. DISTKV_INVALID_ARGUMENT for a limit above
+/// 1,000. Since API version 11.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, [{"id", "value": [byte values], "attempts"}] (later versions may add
+/// fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_dead_jobs_json(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    limit: u32,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.dead_jobs(queue, limit, options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_dead_jobs_json, with the same arguments. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_dead_jobs_json_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    limit: u32,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.dead_jobs(queue, limit, options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
+/// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+/// that list. Since API version 11.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param existed Receives the result, false on failure. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_requeue_job(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    id: distkv_slice,
+    options: *const distkv_options,
+    existed: *mut bool,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let id =
+            String::from_utf8_lossy(&bytes::copy(id, "id", api::limits::KEY_BYTES)?).into_owned();
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.requeue_job(queue, id, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(existed, false);
+        out.set(guard::wait(start)?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_requeue_job, with the same arguments. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_requeue_job_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    id: distkv_slice,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let id =
+            String::from_utf8_lossy(&bytes::copy(id, "id", api::limits::KEY_BYTES)?).into_owned();
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.requeue_job(queue, id, options))
+    };
+    distkv_future::begin(start, Ok)
+}
+
+/// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed. Since API version
+/// 11.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param id The id of the job, 32 hexadecimal digits. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param existed Receives the result, false on failure. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_delete_job(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    id: distkv_slice,
+    options: *const distkv_options,
+    existed: *mut bool,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let id =
+            String::from_utf8_lossy(&bytes::copy(id, "id", api::limits::KEY_BYTES)?).into_owned();
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.delete_job(queue, id, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(existed, false);
+        out.set(guard::wait(start)?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_delete_job, with the same arguments. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_get_existed returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_delete_job_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    id: distkv_slice,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let id =
+            String::from_utf8_lossy(&bytes::copy(id, "id", api::limits::KEY_BYTES)?).into_owned();
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.delete_job(queue, id, options))
+    };
+    distkv_future::begin(start, Ok)
+}
+
 /// Returns the status of the responding node and its cluster.
 ///
 /// @param json Receives the result as JSON, {"node", "cluster", "address", "version", "epoch", "partitions",

@@ -23,7 +23,7 @@ use crate::{guard, handles};
 /// reports all errors through it, including invalid arguments. Owned by the caller, who frees it with
 /// distkv_future_free. May be used from any number of threads at once, and outlives the client, scan or node it
 /// came from. It always completes: by the call's timeout, on cancellation, or when its client or node closes.
-/// Waits for a lock, an event or the loss of a lease have no timeout by default.
+/// Waits for a lock, a job, an event or the loss of a lease have no timeout by default.
 pub struct distkv_future {
     call: Slot<Arc<dyn Call>>,
     has_callback: AtomicBool,
@@ -186,10 +186,11 @@ pub extern "C" fn distkv_future_get_value(
     })
 }
 
-/// Takes the result of distkv_client_delete_async, distkv_client_set_ttl_async, distkv_client_clear_ttl_async or
-/// distkv_lock_release_async. Blocks until the future is complete.
+/// Takes the result of distkv_client_delete_async, distkv_client_set_ttl_async, distkv_client_clear_ttl_async,
+/// distkv_lock_release_async, distkv_client_requeue_job_async or distkv_client_delete_job_async. Blocks until the
+/// future is complete.
 ///
-/// @param existed Receives whether the key had a value or the lock was held, false on failure. May be NULL.
+/// @param existed Receives whether the key or job existed or the lock was held, false on failure. May be NULL.
 /// @return As the blocking form of the call; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
 /// Thread-safe.
 #[unsafe(no_mangle)]
@@ -242,8 +243,8 @@ pub extern "C" fn distkv_future_get_json(
     })
 }
 
-/// Takes the result of distkv_client_create_token_async or distkv_node_metrics_async. Blocks until the future is
-/// complete. Since API version 3.
+/// Takes the result of distkv_client_create_token_async, distkv_client_enqueue_async or distkv_node_metrics_async.
+/// Blocks until the future is complete. Since API version 3.
 ///
 /// @param text Receives the text, in UTF-8 and not NUL-terminated, NULL on failure. Free it with
 ///             distkv_bytes_free.

@@ -69,6 +69,8 @@ pub mod election;
 
 pub mod lock_options;
 
+pub mod job;
+
 #[cfg(test)]
 #[allow(unsafe_code)]
 mod administration_test;

@@ -39,8 +39,8 @@ pub extern "C" fn distkv_options_set_label(
     })
 }
 
-/// Lock, election or lease: only distkv_lock_renew or distkv_lease_renew renews it, so a holder that hangs loses it.
-/// Default: false. Since API version 10.
+/// Lock, election, lease or claim: only distkv_lock_renew, distkv_lease_renew or distkv_job_renew renews it, so a
+/// holder that hangs loses it. Default: false. Since API version 10.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]

@@ -24,6 +24,7 @@ pub struct distkv_options {
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
     pub(crate) lock: LockOptions,
+    pub(crate) max_attempts: Option<u32>,
     pub(crate) watch: WatchOptions,
     pub(crate) ttl: Option<Duration>,
     pub(crate) lease: Option<LeaseId>,

@@ -84,6 +84,126 @@ impl ClientHandle {
         call_unless_cancelled(cancel, start).await.map(Export::export)
     }
 
+    /// Implements `colocate` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn colocate(
+        &self,
+        prefix: Vec<u8>,
+        segments: i64,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<(), CallError> {
+        let start = || {
+            let prefix = api::Bytes::from(prefix);
+            let segments = number::given("segments", segments)?;
+            let options = options.options()?;
+            Ok(self.client.colocate(prefix, segments, options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `colocations` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn colocations(
+        &self,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Vec<Colocation>, CallError> {
+        let start = || {
+            let options = options.options()?;
+            Ok(self.client.colocations(options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `enqueue` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn enqueue(
+        &self,
+        queue: Vec<u8>,
+        value: Vec<u8>,
+        delay: i64,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<String, CallError> {
+        let start = || {
+            let queue = api::Bytes::from(queue);
+            let value = api::Bytes::from(value);
+            let delay = number::time("delay", delay)?;
+            let options = options.options()?;
+            Ok(self.client.enqueue(queue, value, delay, options))
+        };
+        call_unless_cancelled(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `queueStats` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn queue_stats(
+        &self,
+        queue: Vec<u8>,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<QueueStats, CallError> {
+        let start = || {
+            let queue = api::Bytes::from(queue);
+            let options = options.options()?;
+            Ok(self.client.queue_stats(queue, options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `deadJobs` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn dead_jobs(
+        &self,
+        queue: Vec<u8>,
+        limit: i64,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<Vec<DeadJob>, CallError> {
+        let start = || {
+            let queue = api::Bytes::from(queue);
+            let limit = number::given("limit", limit)?;
+            let options = options.options()?;
+            Ok(self.client.dead_jobs(queue, limit, options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `requeueJob` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn requeue_job(
+        &self,
+        queue: Vec<u8>,
+        id: String,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<bool, CallError> {
+        let start = || {
+            let queue = api::Bytes::from(queue);
+            let options = options.options()?;
+            Ok(self.client.requeue_job(queue, id, options))
+        };
+        call_unless_cancelled(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `deleteJob` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn delete_job(
+        &self,
+        queue: Vec<u8>,
+        id: String,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<bool, CallError> {
+        let start = || {
+            let queue = api::Bytes::from(queue);
+            let options = options.options()?;
+            Ok(self.client.delete_job(queue, id, options))
+        };
+        call_unless_cancelled(cancel, start).await.map(Export::export)
+    }
+
     /// Implements `status` of `Client`.
     #[uniffi::method(default(cancel = None))]
     pub async fn status(&self, cancel: Option<Arc<Cancel>>) -> Result<Status, CallError> {
@@ -1069,6 +1189,69 @@ impl Export<BackupInfo> for api::BackupInfo {
             omitted: self.omitted.export(),
             users: self.users.export(),
             file_bytes: self.file_bytes.export(),
+        }
+    }
+}
+
+/// A rule that keeps related keys in one partition.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct Colocation {
+    /// The prefix of the keys that it applies to. Its last byte separates the segments.
+    pub prefix: Vec<u8>,
+    /// How many segments after the prefix name a group. With 0, the whole prefix is one group.
+    pub segments: i64,
+}
+
+impl Export<Colocation> for api::Colocation {
+    fn export(self) -> Colocation {
+        Colocation { prefix: self.prefix.export(), segments: self.segments.export() }
+    }
+}
+
+/// The jobs of a queue.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct QueueStats {
+    /// Jobs that can be claimed now: the depth of the queue.
+    pub ready: i64,
+    /// Jobs whose delay has not ended.
+    pub delayed: i64,
+    /// Jobs that consumers are working on.
+    pub claimed: i64,
+    /// Jobs in the dead-letter list.
+    pub dead: i64,
+    /// How long the first ready job has been ready; zero if there is none.
+    pub oldest_age_ms: i64,
+}
+
+impl Export<QueueStats> for api::QueueStats {
+    fn export(self) -> QueueStats {
+        QueueStats {
+            ready: self.ready.export(),
+            delayed: self.delayed.export(),
+            claimed: self.claimed.export(),
+            dead: self.dead.export(),
+            oldest_age_ms: self.oldest_age.export(),
+        }
+    }
+}
+
+/// A job in the dead-letter list.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct DeadJob {
+    /// Its id.
+    pub id: String,
+    /// Its value.
+    pub value: Vec<u8>,
+    /// How often it was claimed.
+    pub attempts: i64,
+}
+
+impl Export<DeadJob> for api::DeadJob {
+    fn export(self) -> DeadJob {
+        DeadJob {
+            id: self.id.export(),
+            value: self.value.export(),
+            attempts: self.attempts.export(),
         }
     }
 }

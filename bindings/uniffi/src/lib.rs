@@ -19,6 +19,7 @@ mod client;
 mod direct;
 mod error;
 mod expiry;
+mod job;
 mod lease;
 mod lock;
 mod logs;

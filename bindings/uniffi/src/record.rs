@@ -2,7 +2,11 @@
 //!
 //! `uniffi::remote` needs identical field types, but Kotlin and Swift get every integer as `i64`.
 
-use crate::number::shown;
+use std::time::Duration;
+
+use kvcore::api::Bytes;
+
+use crate::number::{milliseconds, shown};
 
 /// Converts a value of the core to its exported type.
 pub(crate) trait Export<T> {
@@ -21,6 +25,8 @@ macro_rules! export {
 
 export!(shown: u8 => i64, u16 => i64, u32 => i64, u64 => i64, usize => i64);
 export!(Into::into: () => (), bool => bool, u8 => u8, i64 => i64, f64 => f64, String => String);
+export!(Vec::from: Bytes => Vec<u8>);
+export!(milliseconds: Duration => i64);
 
 impl<T, S: Export<T>> Export<Vec<T>> for Vec<S> {
     fn export(self) -> Vec<T> {

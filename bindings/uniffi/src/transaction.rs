@@ -7,6 +7,7 @@ use kvcore::api::{self, Bytes, Transaction};
 use crate::call::{Cancel, call, call_unless_cancelled, guard};
 use crate::error::CallError;
 use crate::expiry::{Expiry, TtlOptions};
+use crate::job::JobHandle;
 use crate::lock::Fence;
 use crate::number;
 use crate::options::ScanOptions;
@@ -142,6 +143,23 @@ impl TransactionHandle {
     /// Buffers a delete.
     pub fn delete(&self, key: Vec<u8>) -> Result<(), CallError> {
         Ok(guard(|| self.0.delete(key.into()))?)
+    }
+
+    /// Buffers a new job, and returns its id.
+    pub fn enqueue(
+        &self,
+        queue: Vec<u8>,
+        value: Vec<u8>,
+        delay_ms: i64,
+    ) -> Result<String, CallError> {
+        let delay =
+            number::time("delay", delay_ms).inspect_err(|error| self.0.fail(error.again()))?;
+        Ok(guard(|| self.0.enqueue(queue.into(), value.into(), delay))?)
+    }
+
+    /// Buffers the acknowledgement of a job.
+    pub fn ack(&self, job: &JobHandle) -> Result<(), CallError> {
+        Ok(guard(|| self.0.ack(&job.0))?)
     }
 
     /// Makes the commit fail, after a write that the wrapper has rejected itself.

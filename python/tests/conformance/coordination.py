@@ -1,4 +1,4 @@
-"""The script operations for TTLs, leases, locks, elections and watches."""
+"""The script operations for TTLs, leases, locks, elections, jobs and watches."""
 
 import math
 import time
@@ -10,14 +10,14 @@ import distkv
 from values import Differs
 from verbs import Face, in_seconds
 
-OF_CLIENTS = {"ttl", "leader", "lease", "lock", "try_lock", "campaign", "watch", "observe"}
-OF_HANDLES = {"revoke", "release", "renew", "is_lost", "wait_lost", "events", "unwatch"}
+OF_CLIENTS = {"ttl", "leader", "lease", "lock", "try_lock", "campaign", "claim", "watch", "observe"}
+OF_HANDLES = {"revoke", "release", "ack", "retry", "renew", "is_lost", "wait_lost", "events", "unwatch"}
 OPERATIONS = OF_CLIENTS | OF_HANDLES
 WAIT = 10.0
 
 
 class Coordination:
-    """The watches, leases and locks of one script."""
+    """The watches, leases, locks and jobs of one script."""
 
     def __init__(self, face: Face) -> None:
         self._face = face
@@ -35,7 +35,8 @@ class Coordination:
         if "cursor_of" in options:
             options["cursor"] = self._cursors[options.pop("cursor_of")]
         name = "" if verb in ("ttl", "leader") else options.pop("handle")
-        result = await self._face.do(getattr(client, verb), **options)
+        target = client.queue(options.pop("queue")) if verb == "claim" else client
+        result = await self._face.do(getattr(target, verb), **options)
         if result is None:
             return None
         if verb == "leader":
@@ -44,8 +45,10 @@ class Coordination:
             seconds = None if result.remaining is None else math.ceil(result.remaining / 100) * 100
             return SimpleNamespace(expires=seconds is not None, leased=result.leased, seconds=seconds)
         self.handles[name] = result
-        end = {"lease": "revoke", "watch": "close", "observe": "close"}.get(verb, "release")
+        end = {"lease": "revoke", "claim": "retry", "watch": "close", "observe": "close"}.get(verb, "release")
         self.cleanup.push_async_callback(self._end, getattr(result, end))
+        if verb == "claim":
+            return result
         return result.token if end == "release" else None
 
     async def _end(self, method: Any) -> None:
@@ -55,7 +58,7 @@ class Coordination:
     async def _use(self, verb: str, name: str, options: dict[str, Any]) -> Any:
         handle = self.handles[name]
         match verb:
-            case "revoke" | "release" | "renew":
+            case "revoke" | "release" | "ack" | "retry" | "renew":
                 return await self._face.do(getattr(handle, verb), **options)
             case "unwatch":
                 return await self._face.do(handle.close, **options)

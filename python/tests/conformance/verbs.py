@@ -2,6 +2,7 @@
 `distkv.aio`. Arguments that a verb does not know are a `TypeError`, which fails the script."""
 
 import asyncio
+import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -38,7 +39,7 @@ class Body:
         """The function for `distkv.aio`."""
         for action in self._begin():
             result = self._start(tx, action)
-            self._record(action, None if result is None else await result)
+            self._record(action, await result if inspect.isawaitable(result) else result)
 
     def _begin(self) -> list[list[Any]]:
         self.attempts += 1
@@ -52,8 +53,10 @@ class Body:
             case ["put_ttl" | "put_lease" | "put_keep", *_]:
                 _, key, value, expiry = as_write(action, self._handles)
                 return tx.put(key, value, **expiry)
-            case ["fence", handle]:
-                return tx.fence(self._handles[handle])
+            case ["fence" | "ack" as method, handle]:
+                return getattr(tx, method)(self._handles[handle])
+            case ["enqueue", queue, value, delay_ms]:
+                return tx.enqueue(queue, value, delay=delay_ms / 1000)
             case ["increment", key, by, options]:
                 return tx.increment(key, by, **in_seconds(options))
             case ["scan", options]:
@@ -68,7 +71,7 @@ class Body:
         match action:
             case ["get_many", keys]:
                 self.reads.append([result[as_bytes(key)] for key in keys])
-            case ["get" | "scan" | "increment", *_]:
+            case ["get" | "scan" | "increment" | "enqueue", *_]:
                 self.reads.append(result)
 
 

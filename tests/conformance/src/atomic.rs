@@ -96,6 +96,8 @@ pub enum Action {
     PutKeep(Data, Data),
     Increment(Data, i64, TtlArguments),
     Fence(String),
+    Enqueue(Data, Data, u64),
+    Ack(String),
     Interfere(Data, Data),
     Raise,
 }
@@ -218,6 +220,12 @@ impl Action {
                 return Ok(Some(json!(sum.wait()?)));
             }
             Action::Fence(lock) => tx.fence(handles.lock(lock)?.fence())?,
+            Action::Enqueue(queue, value, ms) => {
+                let id =
+                    tx.enqueue(queue.0.clone(), value.0.clone(), Duration::from_millis(*ms))?;
+                return Ok(Some(json!(id)));
+            }
+            Action::Ack(job) => tx.ack(&handles.job(job)?)?,
             Action::Interfere(key, value) if first => {
                 client.put(key.0.clone(), value.0.clone(), CallOptions::default()).wait()?;
             }

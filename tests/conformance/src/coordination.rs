@@ -1,4 +1,4 @@
-//! The script operations for TTLs, leases, locks, elections and watches, and `put` and `delete`, which use their
+//! The script operations for TTLs, leases, locks, elections, watches and jobs, and `put` and `delete`, which use their
 //! handles.
 
 use std::collections::BTreeMap;
@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use kvcore::api::{
-    CallOptions, Client, Error, Expiry, Fence, Lease, LeaseOptions, Lock, LockOptions, Op, Result,
-    Ttl, Watch, WatchOptions,
+    CallOptions, ClaimOptions, Client, Error, Expiry, Fence, Job, Lease, LeaseOptions, Lock,
+    LockOptions, Op, Result, Ttl, Watch, WatchOptions,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -119,12 +119,29 @@ pub enum Coordination {
         handle: String,
         count: usize,
     },
+    Claim {
+        handle: String,
+        queue: Data,
+        wait_ms: Option<u64>,
+        ttl_ms: Option<u64>,
+        max_attempts: Option<u32>,
+        #[serde(default)]
+        manual_renewal: bool,
+    },
+    Ack {
+        handle: String,
+    },
+    Retry {
+        handle: String,
+        #[serde(default)]
+        delay_ms: u64,
+    },
     Unwatch {
         handle: String,
     },
 }
 
-/// The watches, leases and locks of one script, by name.
+/// The watches, leases, locks and jobs of one script, by name.
 #[derive(Clone, Default)]
 pub struct Handles(Arc<Mutex<Named>>);
 
@@ -132,6 +149,7 @@ pub struct Handles(Arc<Mutex<Named>>);
 struct Named {
     leases: BTreeMap<String, Lease>,
     locks: BTreeMap<String, Lock>,
+    jobs: BTreeMap<String, Job>,
     watches: BTreeMap<String, Watch>,
     /// The cursor of the last event taken from each watch.
     cursors: BTreeMap<String, String>,
@@ -158,6 +176,28 @@ impl Handles {
         find(&self.named().locks, name)
     }
 
+    /// The job with this name.
+    ///
+    /// # Errors
+    /// `Internal` if there is none.
+    pub fn job(&self, name: &str) -> Result<Job> {
+        find(&self.named().jobs, name)
+    }
+
+    /// Calls the function for the kind of handle that has this name.
+    fn held<T>(
+        &self,
+        name: &str,
+        lease: fn(&Lease) -> T,
+        lock: fn(&Lock) -> T,
+        job: fn(&Job) -> T,
+    ) -> Result<T> {
+        self.lease(name)
+            .map(|it| lease(&it))
+            .or_else(|_| self.lock(name).map(|it| lock(&it)))
+            .or_else(|_| self.job(name).map(|it| job(&it)))
+    }
+
     /// The value of an optional argument `fence`.
     ///
     /// # Errors
@@ -179,6 +219,17 @@ impl Handles {
             let token = lock.token();
             handles.named().locks.insert(name, lock);
             value(token)
+        })
+    }
+
+    fn keep_job(&self, name: String, op: Op<Option<Job>>) -> Call {
+        let handles = self.clone();
+        Call::of(op, move |job| {
+            let Some(job) = job else { return value(()) };
+            handles.named().jobs.insert(name, job.clone());
+            value(
+                json!({ "id": job.id(), "value": shown(job.value()), "attempts": job.attempts() }),
+            )
         })
     }
 
@@ -274,10 +325,9 @@ impl Coordination {
                 })
             }
             Self::Revoke { handle } => Call::of(handles.lease(&handle)?.revoke(), value),
-            Self::Renew { handle } => match handles.lease(&handle) {
-                Ok(lease) => Call::of(lease.renew(), value),
-                Err(_) => Call::of(handles.lock(&handle)?.renew(), value),
-            },
+            Self::Renew { handle } => {
+                Call::of(handles.held(&handle, Lease::renew, Lock::renew, Job::renew)?, value)
+            }
             Self::Lock { handle, name, ttl_ms, wait_ms, label, manual_renewal } => {
                 let options = lock_options(label, manual_renewal);
                 let op = client.lock_with(name.0, ms(ttl_ms), wait_ms.map(ms), options);
@@ -298,17 +348,11 @@ impl Coordination {
             }),
             Self::Release { handle } => Call::of(handles.lock(&handle)?.release(), value),
             Self::IsLost { handle } => {
-                let lost = match handles.lease(&handle) {
-                    Ok(lease) => lease.is_lost(),
-                    Err(_) => handles.lock(&handle)?.is_lost(),
-                };
+                let lost = handles.held(&handle, Lease::is_lost, Lock::is_lost, Job::is_lost)?;
                 Call::blocking(move || value(lost))
             }
             Self::WaitLost { handle } => {
-                let op = match handles.lease(&handle) {
-                    Ok(lease) => lease.lost(),
-                    Err(_) => handles.lock(&handle)?.lost(),
-                };
+                let op = handles.held(&handle, Lease::lost, Lock::lost, Job::lost)?;
                 let late = || Err(Error::internal("it was not lost in time"));
                 Call::blocking(move || op.wait_for(WAIT).unwrap_or_else(late).and_then(value))
             }
@@ -326,6 +370,18 @@ impl Coordination {
                 handles.keep_watch(handle, client.observe(name.0, defaults))
             }
             Self::Events { handle, count } => Call::blocking(move || shared.events(&handle, count)),
+            Self::Claim { handle, queue, wait_ms, ttl_ms, max_attempts, manual_renewal } => {
+                let mut options = ClaimOptions::default();
+                options.wait = wait_ms.map(ms);
+                options.ttl = ttl_ms.map_or(options.ttl, ms);
+                options.max_attempts = max_attempts.unwrap_or(options.max_attempts);
+                options.manual_renewal = manual_renewal;
+                handles.keep_job(handle, client.claim(queue.0, options))
+            }
+            Self::Ack { handle } => Call::of(handles.job(&handle)?.ack(), value),
+            Self::Retry { handle, delay_ms } => {
+                Call::of(handles.job(&handle)?.retry(ms(delay_ms)), value)
+            }
             Self::Unwatch { handle } => {
                 find(&handles.named().watches, &handle)?.close();
                 Call::blocking(|| value(()))

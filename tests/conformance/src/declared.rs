@@ -12,6 +12,13 @@ pub const NAMES: &[&str] = &[
     "count",
     "delete_prefix",
     "delete_prefix_keeping_locks",
+    "colocate",
+    "colocations",
+    "enqueue",
+    "queue_stats",
+    "dead_jobs",
+    "requeue_job",
+    "delete_job",
     "status",
     "members",
     "ring",
@@ -70,6 +77,40 @@ pub enum Declared {
         prefix: Data,
         #[serde(default)]
         allow_all: bool,
+        timeout_ms: Option<u64>,
+    },
+    Colocate {
+        prefix: Data,
+        segments: Option<u32>,
+        timeout_ms: Option<u64>,
+    },
+    Colocations {
+        timeout_ms: Option<u64>,
+    },
+    Enqueue {
+        queue: Data,
+        value: Data,
+        #[serde(default)]
+        delay_ms: u64,
+        timeout_ms: Option<u64>,
+    },
+    QueueStats {
+        queue: Data,
+        timeout_ms: Option<u64>,
+    },
+    DeadJobs {
+        queue: Data,
+        limit: Option<u32>,
+        timeout_ms: Option<u64>,
+    },
+    RequeueJob {
+        queue: Data,
+        id: String,
+        timeout_ms: Option<u64>,
+    },
+    DeleteJob {
+        queue: Data,
+        id: String,
         timeout_ms: Option<u64>,
     },
     Status {},
@@ -215,6 +256,44 @@ impl Declared {
                 let prefix = prefix.0;
                 let options = within(timeout_ms);
                 Call::of(client.delete_prefix_keeping_locks(prefix, allow_all, options), value)
+            }
+            Declared::Colocate { prefix, segments, timeout_ms } => {
+                let prefix = prefix.0;
+                let segments = segments.unwrap_or(1);
+                let options = within(timeout_ms);
+                Call::of(client.colocate(prefix, segments, options), value)
+            }
+            Declared::Colocations { timeout_ms } => {
+                let options = within(timeout_ms);
+                Call::of(client.colocations(options), value)
+            }
+            Declared::Enqueue { queue, value, delay_ms, timeout_ms } => {
+                let queue = queue.0;
+                let value = value.0;
+                let delay = std::time::Duration::from_millis(delay_ms);
+                let options = within(timeout_ms);
+                Call::of(client.enqueue(queue, value, delay, options), value)
+            }
+            Declared::QueueStats { queue, timeout_ms } => {
+                let queue = queue.0;
+                let options = within(timeout_ms);
+                Call::of(client.queue_stats(queue, options), value)
+            }
+            Declared::DeadJobs { queue, limit, timeout_ms } => {
+                let queue = queue.0;
+                let limit = limit.unwrap_or(100);
+                let options = within(timeout_ms);
+                Call::of(client.dead_jobs(queue, limit, options), value)
+            }
+            Declared::RequeueJob { queue, id, timeout_ms } => {
+                let queue = queue.0;
+                let options = within(timeout_ms);
+                Call::of(client.requeue_job(queue, id, options), value)
+            }
+            Declared::DeleteJob { queue, id, timeout_ms } => {
+                let queue = queue.0;
+                let options = within(timeout_ms);
+                Call::of(client.delete_job(queue, id, options), value)
             }
             Declared::Status {} => Call::of(client.status(), value),
             Declared::Members {} => Call::of(client.members(), value),

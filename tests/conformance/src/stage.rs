@@ -138,7 +138,7 @@ impl Stage {
             }
             "put" | "delete" | "ttl" | "set_ttl" | "lease" | "revoke" | "lock" | "try_lock"
             | "campaign" | "leader" | "release" | "renew" | "is_lost" | "wait_lost" | "watch"
-            | "observe" | "events" | "unwatch" => {
+            | "observe" | "events" | "unwatch" | "claim" | "ack" | "retry" => {
                 let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
                 let verb: Coordination = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))

@@ -126,7 +126,9 @@ fn record(fields: &Map<String, Value>, got: &Value, saved: &mut Saved) -> Result
 
 fn same_bytes(expected: &Value, got: &Value) -> bool {
     let bytes = |value: &Value| Data::deserialize(value).map(|data| data.0);
-    matches!((bytes(expected), bytes(got)), (Ok(expected), Ok(got)) if expected == got)
+    // The JSON of a record has bytes as a list of numbers.
+    let got = bytes(got).or_else(|_| Vec::<u8>::deserialize(got).map(Bytes::from));
+    matches!((bytes(expected), got), (Ok(expected), Ok(got)) if expected == got)
 }
 
 /// The word with a meaning of its own, where an object has nothing but that.

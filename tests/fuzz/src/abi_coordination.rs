@@ -1,12 +1,14 @@
-//! The calls of the C ABI for TTLs, leases, locks, elections and watches.
+//! The calls of the C ABI for TTLs, leases, locks, elections, watches and queues.
 //!
 //! Each handle is freed within its step and each wait has a short limit, so that no later step waits for ever.
 
 use std::ptr;
 
+use distkv_abi::calls::*;
 use distkv_abi::election::*;
 use distkv_abi::error::DISTKV_OK;
 use distkv_abi::event::*;
+use distkv_abi::job::*;
 use distkv_abi::lease::*;
 use distkv_abi::lock::*;
 use distkv_abi::ttl::*;
@@ -18,11 +20,12 @@ use crate::arguments::slice;
 
 impl Handles {
     pub(super) fn coordinate(&mut self, input: &mut Input<'_>) {
-        match input.byte() % 4 {
+        match input.byte() % 5 {
             0 => self.expire(input),
             1 => self.lease(input),
             2 => self.lock(input),
-            _ => self.watch(input),
+            3 => self.watch(input),
+            _ => self.queue(input),
         }
     }
 
@@ -85,6 +88,29 @@ impl Handles {
             }
         }
         distkv_lock_free(lock);
+    }
+
+    fn queue(&mut self, input: &mut Input<'_>) {
+        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        let (name, mut job) = (slice(input), ptr::null_mut());
+        let delay_ms = if input.flag() { input.number() } else { 0 };
+        code(distkv_client_enqueue(client, name, slice(input), delay_ms, options, ptr::null_mut()));
+        code(distkv_options_set_max_attempts(options, input.byte().into()));
+        code(distkv_client_claim(client, name, input.number(), 1, options, &raw mut job));
+        assert_eq!(job.is_null(), distkv_job_attempts(job) == 0);
+        for _ in 0..input.byte() % 8 {
+            let id = if input.flag() { distkv_job_id(job) } else { slice(input) };
+            self.futures.push(match input.byte() % 7 {
+                0 => distkv_job_ack_async(job),
+                1 => distkv_job_retry_async(job, input.number()),
+                2 => distkv_job_renew_async(job),
+                3 => distkv_client_requeue_job_async(client, name, id, options),
+                4 => distkv_client_delete_job_async(client, name, id, options),
+                5 => distkv_client_dead_jobs_json_async(client, name, input.byte().into(), options),
+                _ => distkv_client_queue_stats_json_async(client, name, options),
+            });
+        }
+        distkv_job_free(job);
     }
 
     fn watch(&mut self, input: &mut Input<'_>) {

@@ -80,6 +80,7 @@ static const struct {
     {.name = "cursor", .slice = distkv_options_set_cursor},
     {.name = "label", .text = distkv_options_set_label},
     {.name = "manual_renewal", .flag = distkv_options_set_manual_renewal},
+    {.name = "max_attempts", .u32 = distkv_options_set_max_attempts},
     {.name = "prefix", .slice = distkv_options_set_prefix},
     {.name = "start", .slice = distkv_options_set_start},
     {.name = "end", .slice = distkv_options_set_end},

@@ -1,4 +1,4 @@
-/* The operations for TTLs, leases, locks, elections and watches. */
+/* The operations for TTLs, leases, locks, elections, jobs and watches. */
 
 #include <stdlib.h>
 #include <string.h>
@@ -131,31 +131,72 @@ void release(struct call *call)
     }
 }
 
+void claim(struct call *call)
+{
+    const char *handle = text(call, "handle");
+    distkv_slice queue = bytes(call, "queue");
+    uint64_t ttl = (uint64_t)integer_or(call, "ttl_ms", 30000);
+    uint32_t wait = wait_ms(call);
+    distkv_job *job = NULL;
+    if (ready(call)) {
+        call->error = distkv_client_claim(call->client, queue, ttl, wait, call->options, &job);
+    }
+    if (job != NULL) {
+        distkv_slice id = distkv_job_id(job), value = distkv_job_value(job);
+        call->value = cJSON_CreateObject();
+        cJSON_AddItemToObject(call->value, "id", shown(id.data, id.len));
+        cJSON_AddItemToObject(call->value, "value", shown(value.data, value.len));
+        cJSON_AddNumberToObject(call->value, "attempts", distkv_job_attempts(job));
+        keep_handle(call, handle, (struct handle){.job = job});
+    }
+}
+
+void ack(struct call *call)
+{
+    const struct handle *handle = target(call, JOB);
+    if (ready(call)) {
+        call->error = distkv_job_ack(handle->job);
+    }
+}
+
+void retry(struct call *call)
+{
+    const struct handle *handle = target(call, JOB);
+    uint64_t delay_ms = (uint64_t)integer_or(call, "delay_ms", 0);
+    if (ready(call)) {
+        call->error = distkv_job_retry(handle->job, delay_ms);
+    }
+}
+
 void renew(struct call *call)
 {
-    const struct handle *handle = target(call, LEASE | LOCK);
+    const struct handle *handle = target(call, LEASE | LOCK | JOB);
     if (ready(call)) {
-        call->error = handle->lease ? distkv_lease_renew(handle->lease) : distkv_lock_renew(handle->lock);
+        call->error = handle->lease ? distkv_lease_renew(handle->lease)
+                      : handle->job ? distkv_job_renew(handle->job)
+                                    : distkv_lock_renew(handle->lock);
     }
 }
 
 void is_lost(struct call *call)
 {
-    const struct handle *handle = target(call, LEASE | LOCK);
+    const struct handle *handle = target(call, LEASE | LOCK | JOB);
     if (ready(call)) {
-        call->value =
-            cJSON_CreateBool(handle->lease ? distkv_lease_is_lost(handle->lease) : distkv_lock_is_lost(handle->lock));
+        call->value = cJSON_CreateBool(handle->lease ? distkv_lease_is_lost(handle->lease)
+                                       : handle->job ? distkv_job_is_lost(handle->job)
+                                                     : distkv_lock_is_lost(handle->lock));
     }
 }
 
 void wait_lost(struct call *call)
 {
-    const struct handle *handle = target(call, LEASE | LOCK);
+    const struct handle *handle = target(call, LEASE | LOCK | JOB);
     bool lost;
     if (!ready(call)) {
         return;
     }
     call->error = handle->lease ? distkv_lease_wait_lost(handle->lease, WAIT_LIMIT_MS, &lost)
+                  : handle->job ? distkv_job_wait_lost(handle->job, WAIT_LIMIT_MS, &lost)
                                 : distkv_lock_wait_lost(handle->lock, WAIT_LIMIT_MS, &lost);
     if (call->error == NULL && !lost) {
         impossible(call, "timed out in", call->verb);

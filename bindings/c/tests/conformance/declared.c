@@ -53,6 +53,93 @@ static void call_delete_prefix_keeping_locks(struct call *call)
     }
 }
 
+static void call_colocate(struct call *call)
+{
+    distkv_slice prefix = bytes(call, "prefix");
+    uint32_t segments = (uint32_t)integer_or(call, "segments", 1);
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_colocate_async(call->client, prefix, segments, call->options), take_nothing);
+    } else if (ready(call)) {
+        call->error = distkv_client_colocate(call->client, prefix, segments, call->options);
+    }
+}
+
+static void call_colocations(struct call *call)
+{
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_colocations_json_async(call->client, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_colocations_json(call->client, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
+static void call_enqueue(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    distkv_slice value = bytes(call, "value");
+    uint64_t delay_ms = (uint64_t)integer_or(call, "delay_ms", 0);
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_enqueue_async(call->client, queue, value, delay_ms, call->options), take_text);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_enqueue(call->client, queue, value, delay_ms, call->options, &result);
+        keep_text(call, result);
+    }
+}
+
+static void call_queue_stats(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_queue_stats_json_async(call->client, queue, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_queue_stats_json(call->client, queue, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
+static void call_dead_jobs(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    uint32_t limit = (uint32_t)integer_or(call, "limit", 100);
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_dead_jobs_json_async(call->client, queue, limit, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_dead_jobs_json(call->client, queue, limit, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
+static void call_requeue_job(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    distkv_slice id = bytes(call, "id");
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_requeue_job_async(call->client, queue, id, call->options), take_existed);
+    } else if (ready(call)) {
+        bool result;
+        call->error = distkv_client_requeue_job(call->client, queue, id, call->options, &result);
+        keep_existed(call, result);
+    }
+}
+
+static void call_delete_job(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    distkv_slice id = bytes(call, "id");
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_delete_job_async(call->client, queue, id, call->options), take_existed);
+    } else if (ready(call)) {
+        bool result;
+        call->error = distkv_client_delete_job(call->client, queue, id, call->options, &result);
+        keep_existed(call, result);
+    }
+}
+
 static void call_status(struct call *call)
 {
     if (ready(call) && call->begun) {
@@ -355,6 +442,13 @@ const struct verb declared_verbs[] = {
     {"count", CLIENT, call_count, true},
     {"delete_prefix", CLIENT, call_delete_prefix, true},
     {"delete_prefix_keeping_locks", CLIENT, call_delete_prefix_keeping_locks, true},
+    {"colocate", CLIENT, call_colocate, true},
+    {"colocations", CLIENT, call_colocations, true},
+    {"enqueue", CLIENT, call_enqueue, true},
+    {"queue_stats", CLIENT, call_queue_stats, true},
+    {"dead_jobs", CLIENT, call_dead_jobs, true},
+    {"requeue_job", CLIENT, call_requeue_job, true},
+    {"delete_job", CLIENT, call_delete_job, true},
     {"status", CLIENT, call_status, true},
     {"members", CLIENT, call_members, true},
     {"ring", CLIENT, call_ring, true},

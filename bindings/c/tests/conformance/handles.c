@@ -1,4 +1,4 @@
-/* The watches, leases and locks of a script, by name. */
+/* The watches, leases, locks and jobs of a script, by name. */
 
 #include <stdlib.h>
 #include <string.h>
@@ -28,7 +28,7 @@ struct handle *find_handle(struct call *call, const cJSON *name, int kinds)
     while (found != NULL && !cJSON_Compare(found->name, name, true)) {
         found = found->older;
     }
-    if (found == NULL || ((found->watch ? WATCH : found->lease ? LEASE : LOCK) & kinds) == 0) {
+    if (found == NULL || ((found->watch ? WATCH : found->lease ? LEASE : found->job ? JOB : LOCK) & kinds) == 0) {
         impossible(call, "there is no suitable handle", cJSON_IsString(name) ? name->valuestring : "?");
         return &none;
     }
@@ -54,6 +54,7 @@ void free_handles(struct handles *handles)
         distkv_watch_free(handle->watch);
         distkv_lease_free(handle->lease);
         distkv_lock_free(handle->lock);
+        distkv_job_free(handle->job);
         cJSON_Delete(handle->name);
         free(handle);
     }

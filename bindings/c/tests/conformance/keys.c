@@ -49,18 +49,6 @@ static void take_value(struct call *call)
     came_to_value(call, found, value, revision);
 }
 
-static void came_to_existed(struct call *call, bool existed)
-{
-    call->value = call->error ? NULL : cJSON_CreateBool(existed);
-}
-
-static void take_existed(struct call *call)
-{
-    bool existed;
-    call->error = distkv_future_get_existed(call->future, &existed);
-    came_to_existed(call, existed);
-}
-
 /* One answer of many, as the verb has it. */
 static cJSON *answer(const struct call *call, const distkv_answers *answers, size_t i)
 {
@@ -135,7 +123,7 @@ void delete(struct call *call)
         return;
     }
     call->error = distkv_client_delete(call->client, key, call->options, &existed);
-    came_to_existed(call, existed);
+    keep_existed(call, existed);
 }
 
 distkv_slice *slices(struct call *call, const cJSON *list, int place)

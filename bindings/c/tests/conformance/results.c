@@ -7,6 +7,18 @@ void take_nothing(struct call *call)
     call->error = distkv_future_error(call->future);
 }
 
+void keep_existed(struct call *call, bool result)
+{
+    call->value = call->error ? NULL : cJSON_CreateBool(result);
+}
+
+void take_existed(struct call *call)
+{
+    bool result;
+    call->error = distkv_future_get_existed(call->future, &result);
+    keep_existed(call, result);
+}
+
 void keep_integer(struct call *call, int64_t result)
 {
     call->value = cJSON_CreateNumber((double)result);

@@ -6,8 +6,8 @@
  *   calls.c       one call, from its verb to what it came to
  *   keys.c        the verbs for keys, made into calls of distkv.h
  *   transact.c    the `transact` operation
- *   coordination.c  the operations for TTLs, leases, locks, elections and watches
- *   handles.c     the watches, leases and locks of a script, by name
+ *   coordination.c  the operations for TTLs, leases, locks, elections, jobs and watches
+ *   handles.c     the watches, leases, locks and jobs of a script, by name
  *   cluster.c     the verbs for nodes and clients
  *   declared.c    the calls of bindings/api.rs, generated
  *   results.c     their results
@@ -107,6 +107,8 @@ extern const struct verb declared_verbs[];
 
 /* results.c. `keep_` stores the output of a blocking call, and `take_` the result of a future. */
 void take_nothing(struct call *call);
+void keep_existed(struct call *call, bool result);
+void take_existed(struct call *call);
 void keep_integer(struct call *call, int64_t result);
 void take_integer(struct call *call);
 void keep_count(struct call *call, uint64_t result);
@@ -155,20 +157,21 @@ void transact(struct call *call);
 
 /* handles.c */
 
-/* A watch, a lease or a lock. */
+/* A watch, a lease, a lock or a job. */
 struct handle {
     cJSON *name;
     distkv_watch *watch;
     distkv_event *last_event;
     distkv_lease *lease;
     distkv_lock *lock;
+    distkv_job *job;
     struct handle *older;
 };
 struct handles {
     pthread_mutex_t mutex;
     struct handle *newest;
 };
-enum { WATCH = 1, LEASE = 2, LOCK = 4 };
+enum { WATCH = 1, LEASE = 2, LOCK = 4, JOB = 8 };
 
 void keep_handle(struct call *call, const char *name, struct handle handle);
 /* The newest handle with a name. Unless it is one of `kinds`, the call fails and the result is an empty handle. */
@@ -185,6 +188,9 @@ void revoke_lease(struct call *call);
 void acquire(struct call *call);
 void leader(struct call *call);
 void release(struct call *call);
+void claim(struct call *call);
+void ack(struct call *call);
+void retry(struct call *call);
 void renew(struct call *call);
 void is_lost(struct call *call);
 void wait_lost(struct call *call);

@@ -113,6 +113,17 @@ static distkv_error *run_step(struct run *run, const distkv_transaction *tx, con
     if (strcmp(what, "increment") == 0) {
         return run_increment(run, tx, step);
     }
+    if (strcmp(what, "enqueue") == 0) {
+        uint64_t delay_ms = number(call, cJSON_GetArrayItem(step, 3));
+        distkv_bytes *id;
+        distkv_error *error = distkv_transaction_enqueue(tx, slice(call, first), slice(call, second), delay_ms, &id);
+        cJSON_AddItemToArray(run->reads, shown(distkv_bytes_data(id), distkv_bytes_len(id)));
+        distkv_bytes_free(id);
+        return error;
+    }
+    if (strcmp(what, "ack") == 0) {
+        return distkv_transaction_ack(tx, find_handle(call, first, JOB)->job);
+    }
     if (strcmp(what, "fence") == 0) {
         return distkv_transaction_fence(tx, fence_of(call, first));
     }

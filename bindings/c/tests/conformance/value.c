@@ -135,10 +135,24 @@ cJSON *resolved(const cJSON *value, const cJSON *saved, const char *(*directory)
     return made;
 }
 
+/* Like read_data, but also for the JSON of a record, which has bytes as a list of numbers. */
+static bool read_result(const cJSON *got, struct data *data)
+{
+    if (!cJSON_IsArray(got)) {
+        return read_data(got, data);
+    }
+    const cJSON *item = got->child;
+    *data = (struct data){malloc((size_t)cJSON_GetArraySize(got) + 1), 0};
+    for (; data->bytes != NULL && cJSON_IsNumber(item); item = item->next) {
+        data->bytes[data->len++] = (uint8_t)item->valueint;
+    }
+    return data->bytes != NULL && item == NULL;
+}
+
 static bool same_bytes(const cJSON *expected, const cJSON *got)
 {
     struct data left, right = {NULL, 0};
-    bool same = read_data(expected, &left) && read_data(got, &right) && left.len == right.len &&
+    bool same = read_data(expected, &left) && read_result(got, &right) && left.len == right.len &&
                 memcmp(left.bytes, right.bytes, left.len) == 0;
     free(left.bytes);
     free(right.bytes);

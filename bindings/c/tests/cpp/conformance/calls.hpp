@@ -308,6 +308,60 @@ private:
                    [&] { return db.erase_prefix_keeping_locks_async(prefix, allow_all, options); }, same<std::uint64_t>);
             return true;
         }
+        if (verb_ == "colocate") {
+            const auto prefix = with_.argument<std::string>("prefix");
+            const auto segments = with_.value_or<std::uint32_t>("segments", 1);
+            const auto options = with_.timeout();
+            either([&] { return db.colocate(prefix, segments, options); },
+                   [&] { return db.colocate_async(prefix, segments, options); }, nothing);
+            return true;
+        }
+        if (verb_ == "colocations") {
+            const auto options = with_.timeout();
+            either([&] { return db.colocations_json(options); },
+                   [&] { return db.colocations_json_async(options); }, report);
+            return true;
+        }
+        if (verb_ == "enqueue") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto value = with_.argument<std::string>("value");
+            const auto delay = with_.value_or("delay_ms", std::chrono::milliseconds(0));
+            const auto options = with_.timeout();
+            either([&] { return db.enqueue(queue, value, delay, options); },
+                   [&] { return db.enqueue_async(queue, value, delay, options); }, same<std::string>);
+            return true;
+        }
+        if (verb_ == "queue_stats") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto options = with_.timeout();
+            either([&] { return db.queue_stats_json(queue, options); },
+                   [&] { return db.queue_stats_json_async(queue, options); }, report);
+            return true;
+        }
+        if (verb_ == "dead_jobs") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto limit = with_.value_or<std::uint32_t>("limit", 100);
+            const auto options = with_.timeout();
+            either([&] { return db.dead_jobs_json(queue, limit, options); },
+                   [&] { return db.dead_jobs_json_async(queue, limit, options); }, report);
+            return true;
+        }
+        if (verb_ == "requeue_job") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto id = with_.argument<std::string>("id");
+            const auto options = with_.timeout();
+            either([&] { return db.requeue_job(queue, id, options); },
+                   [&] { return db.requeue_job_async(queue, id, options); }, same<bool>);
+            return true;
+        }
+        if (verb_ == "delete_job") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto id = with_.argument<std::string>("id");
+            const auto options = with_.timeout();
+            either([&] { return db.erase_job(queue, id, options); },
+                   [&] { return db.erase_job_async(queue, id, options); }, same<bool>);
+            return true;
+        }
         if (verb_ == "status") {
             with_.all_read();
             either([&] { return db.status_json(); },

@@ -1,4 +1,4 @@
-// The operations for TTLs, leases, locks, elections and watches.
+// The operations for TTLs, leases, locks, elections, jobs and watches.
 
 #ifndef DISTKV_CONFORMANCE_COORDINATION_HPP
 #define DISTKV_CONFORMANCE_COORDINATION_HPP
@@ -38,6 +38,9 @@ public:
             {"campaign", &coordination::campaign},
             {"leader", &coordination::leader},
             {"release", &coordination::release},
+            {"claim", &coordination::claim},
+            {"ack", &coordination::ack},
+            {"retry", &coordination::retry},
             {"renew", &coordination::renew},
             {"is_lost", &coordination::is_lost},
             {"wait_lost", &coordination::wait_lost},
@@ -143,25 +146,56 @@ private:
     }
     json release() { return handles_.get<distkv::lock>(handle()).release().value(); }
 
+    json claim()
+    {
+        distkv::claim_options options;
+        with_.read("wait_ms", options.wait);
+        with_.read("ttl_ms", options.ttl);
+        with_.read("max_attempts", options.max_attempts);
+        with_.read("manual_renewal", options.manual_renewal);
+        const auto name = text("queue"), kept_as = handle();
+        auto job = client_.queue(name).claim(options).value();
+        if (!job) {
+            return nullptr;
+        }
+        json claimed = {{"id", job->id()}, {"value", std::string(job->value())}, {"attempts", job->attempts()}};
+        handles_.keep(kept_as, std::move(*job));
+        return claimed;
+    }
+    json ack()
+    {
+        handles_.get<distkv::job>(handle()).ack().value();
+        return nullptr;
+    }
+    json retry()
+    {
+        const auto delay = with_.value_or("delay_ms", std::chrono::milliseconds(0));
+        handles_.get<distkv::job>(handle()).retry(delay).value();
+        return nullptr;
+    }
+
     template <class Use>
-    auto on_lease_or_lock(Use use)
+    auto on_held(Use use)
     {
         const auto name = handle();
+        if (const auto *job = handles_.find<distkv::job>(name)) {
+            return use(*job);
+        }
         const auto *leased = handles_.find<distkv::lease>(name);
         return leased != nullptr ? use(*leased) : use(handles_.get<distkv::lock>(name));
     }
     json renew()
     {
-        on_lease_or_lock([](const auto &held) { held.renew().value(); });
+        on_held([](const auto &held) { held.renew().value(); });
         return nullptr;
     }
     json is_lost()
     {
-        return on_lease_or_lock([](const auto &held) { return held.is_lost(); });
+        return on_held([](const auto &held) { return held.is_lost(); });
     }
     json wait_lost()
     {
-        if (!on_lease_or_lock([](const auto &held) { return held.wait_lost(wait_limit).value(); })) {
+        if (!on_held([](const auto &held) { return held.wait_lost(wait_limit).value(); })) {
             throw failure("it was not lost in time");
         }
         return nullptr;

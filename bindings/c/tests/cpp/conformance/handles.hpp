@@ -1,4 +1,4 @@
-// The watches, leases and locks of a script, by name.
+// The watches, leases, locks and jobs of a script, by name.
 
 #ifndef DISTKV_CONFORMANCE_HANDLES_HPP
 #define DISTKV_CONFORMANCE_HANDLES_HPP
@@ -22,7 +22,7 @@ struct watcher {
 // Thread-safe. A reused name refers to the newest handle; older ones stay open.
 class named_handles {
 public:
-    using any = std::variant<watcher, distkv::lease, distkv::lock>;
+    using any = std::variant<watcher, distkv::lease, distkv::lock, distkv::job>;
 
     void keep(const std::string &name, any handle)
     {

@@ -124,6 +124,11 @@ inline json run_transaction(const distkv::client &client, const json &body, name
             } else if (step.at(0) == "increment") {
                 const auto options = arguments(step.at(3)).putting(handles);
                 reads.push_back(tx.increment(required_bytes(step.at(1)), step.at(2).get<long>(), options).value());
+            } else if (step.at(0) == "enqueue") {
+                const std::chrono::milliseconds delay(step.at(3).get<long>());
+                reads.push_back(tx.enqueue(required_bytes(step.at(1)), required_bytes(step.at(2)), delay).value());
+            } else if (step.at(0) == "ack") {
+                tx.ack(handles.get<distkv::job>(required_bytes(step.at(1)))).value();
             } else if (step.at(0) == "raise") {
                 throw raised();
             } else if (!add_write(tx, step, handles)) {

@@ -6,6 +6,7 @@
 #include <optional>
 #include <stdexcept>
 #include <string>
+#include <vector>
 
 #include <nlohmann/json.hpp>
 
@@ -71,7 +72,9 @@ inline void compare(const json &expected, const json &got, json &saved)
             compare(expected[i], got[i], saved);
         }
     } else if (auto bytes = read_bytes(expected)) {
-        holds = got.is_string() && got.get_ref<const std::string &>() == *bytes;
+        // The JSON of a record has bytes as a list of numbers.
+        holds = got.is_array() ? got == json(std::vector<unsigned char>(bytes->begin(), bytes->end()))
+                               : got.is_string() && got.get_ref<const std::string &>() == *bytes;
     } else if (!expected.is_object()) {
         holds = expected == got;
     } else if (const json *name = word(expected, "save")) {

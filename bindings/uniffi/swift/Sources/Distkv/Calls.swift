@@ -84,6 +84,111 @@ extension Client {
         return Int(result)
     }
 
+    /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
+    /// byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
+    /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
+    /// succeeds. For administrators only.
+    ///
+    /// `invalidArgument` if the prefix has keys, is reserved or overlaps another rule; `unsupported` below
+    /// feature level 9.
+    public func colocate(_ prefix: some DataConvertible, segments: Int = 1, timeout: Duration? = nil) async throws {
+        let prefix = prefix.data
+        try carry(prefix)
+        let options = CallOptions(changing: timeout)
+        try await call {
+            try await self.handle.colocate(prefix: prefix, segments: Int64(segments), options: options, cancel: $0)
+        }
+    }
+
+    /// Returns the rules that `colocate()` has declared, oldest first.
+    public func colocations(timeout: Duration? = nil) async throws -> [Colocation] {
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.colocations(options: options, cancel: $0)
+        }
+        return result.map { Colocation($0) }
+    }
+
+    /// Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
+    /// created.
+    ///
+    /// `invalidArgument` for a name that is empty, has a "/" or more than 200 bytes; `unsupported` below feature
+    /// level 9.
+    @discardableResult
+    public func enqueue(
+        _ queue: some DataConvertible,
+        _ value: some DataConvertible,
+        delay: Duration = .zero,
+        timeout: Duration? = nil
+    ) async throws -> String {
+        let queue = queue.data
+        try carry(queue)
+        let value = value.data
+        try carry(value)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.enqueue(
+                queue: queue,
+                value: value,
+                delay: delay.milliseconds,
+                options: options,
+                cancel: $0
+            )
+        }
+        return result
+    }
+
+    /// Counts the jobs of a queue, at a cost that does not depend on their number.
+    public func queueStats(_ queue: some DataConvertible, timeout: Duration? = nil) async throws -> QueueStats {
+        let queue = queue.data
+        try carry(queue)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.queueStats(queue: queue, options: options, cancel: $0)
+        }
+        return QueueStats(result)
+    }
+
+    /// Returns the oldest `limit` jobs of a queue's dead-letter list. `invalidArgument` for a limit above 1,000.
+    public func deadJobs(
+        _ queue: some DataConvertible,
+        limit: Int = 100,
+        timeout: Duration? = nil
+    ) async throws -> [DeadJob] {
+        let queue = queue.data
+        try carry(queue)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.deadJobs(queue: queue, limit: Int64(limit), options: options, cancel: $0)
+        }
+        return result.map { DeadJob($0) }
+    }
+
+    /// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+    /// that list.
+    @discardableResult
+    public func requeueJob(_ queue: some DataConvertible, id: String, timeout: Duration? = nil) async throws -> Bool {
+        let queue = queue.data
+        try carry(queue)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.requeueJob(queue: queue, id: id, options: options, cancel: $0)
+        }
+        return result
+    }
+
+    /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
+    @discardableResult
+    public func deleteJob(_ queue: some DataConvertible, id: String, timeout: Duration? = nil) async throws -> Bool {
+        let queue = queue.data
+        try carry(queue)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.deleteJob(queue: queue, id: id, options: options, cancel: $0)
+        }
+        return result
+    }
+
     /// Returns the status of the responding node and its cluster.
     public func status() async throws -> Status {
         let result = try await call {
@@ -832,5 +937,56 @@ public struct BackupInfo: Sendable, Hashable {
         omitted = Int(record.omitted)
         users = Int(record.users)
         fileBytes = Int(record.fileBytes)
+    }
+}
+
+/// A rule that keeps related keys in one partition.
+public struct Colocation: Sendable, Hashable {
+    /// The prefix of the keys that it applies to. Its last byte separates the segments.
+    public let prefix: Data
+    /// How many segments after the prefix name a group. With 0, the whole prefix is one group.
+    public let segments: Int
+
+    init(_ record: DistkvFFI.Colocation) {
+        prefix = record.prefix
+        segments = Int(record.segments)
+    }
+}
+
+/// The jobs of a queue.
+public struct QueueStats: Sendable, Hashable {
+    /// Jobs that can be claimed now: the depth of the queue.
+    public let ready: Int
+    /// Jobs whose delay has not ended.
+    public let delayed: Int
+    /// Jobs that consumers are working on.
+    public let claimed: Int
+    /// Jobs in the dead-letter list.
+    public let dead: Int
+    /// How long the first ready job has been ready; zero if there is none.
+    public let oldestAge: Duration
+
+    init(_ record: DistkvFFI.QueueStats) {
+        ready = Int(record.ready)
+        delayed = Int(record.delayed)
+        claimed = Int(record.claimed)
+        dead = Int(record.dead)
+        oldestAge = .milliseconds(record.oldestAgeMs)
+    }
+}
+
+/// A job in the dead-letter list.
+public struct DeadJob: Sendable, Hashable {
+    /// Its id.
+    public let id: String
+    /// Its value.
+    public let value: Data
+    /// How often it was claimed.
+    public let attempts: Int
+
+    init(_ record: DistkvFFI.DeadJob) {
+        id = record.id
+        value = record.value
+        attempts = Int(record.attempts)
     }
 }

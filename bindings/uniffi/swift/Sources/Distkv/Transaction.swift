@@ -81,6 +81,21 @@ public struct Transaction: Sendable {
         try callNow { try handle.fence(fence: fence) }
     }
 
+    /// Adds a job to a queue when the transaction commits, and returns its id.
+    @discardableResult
+    public func enqueue(
+        _ queue: some DataConvertible, _ value: some DataConvertible, delay: Duration = .zero
+    ) throws -> String {
+        let (queue, value) = (queue.data, value.data)
+        try checkWrite(bytes: queue.count + value.count)
+        return try callNow { try handle.enqueue(queue: queue, value: value, delayMs: delay.milliseconds) }
+    }
+
+    /// Acknowledges a job with the commit. If its claim is lost, `Client.transact` throws a `conflict` with no retry.
+    public func ack(_ job: Job) throws {
+        try callNow { try handle.ack(job: job.handle) }
+    }
+
     /// Buffers a delete until the commit.
     public func delete(_ key: some DataConvertible) throws {
         let key = key.data

@@ -2,7 +2,7 @@ import Distkv
 import Foundation
 
 extension Client {
-    /// The call of a script that uses TTLs, leases, locks or watches; `nil` for other calls.
+    /// The call of a script that uses TTLs, leases, locks, jobs or watches; `nil` for other calls.
     func coordinate(_ verb: String, _ with: inout Arguments, _ handles: Handles) throws -> Call? {
         let expires = ["ttl_ms", "lease"].contains { with.peek($0) != nil }
         if with.peek("keep_ttl") != nil || expires && ["increment", "update", "put_many"].contains(verb) {
@@ -33,6 +33,16 @@ extension Client {
             if with.peek("ttl_ms") == .null { _ = with.take("ttl_ms") }
             let ttl = try with.time("ttl_ms")
             return { .result(try await self.setTTL(key, ttl, ifRevision: revision)) }
+        case "claim":
+            let (name, jobs) = (try with.need("handle", with.text("handle")), queue(try with.required("queue")))
+            let (wait, ttl) = (try with.time("wait_ms"), try with.time("ttl_ms") ?? .seconds(30))
+            let (most, manual) = (try with.int("max_attempts") ?? 5, try with.bool("manual_renewal") ?? false)
+            return {
+                let job = try await jobs.claim(wait: wait, ttl: ttl, maxAttempts: most, manualRenewal: manual)
+                guard let job else { return .nothing }
+                handles.keep(job, as: name)
+                return .result((id: job.id, value: job.value, attempts: job.attempts))
+            }
         case "leader":
             let name = try with.required("name")
             return { .result(try await self.leader(name)?.value as Any) }

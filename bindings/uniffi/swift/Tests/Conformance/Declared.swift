@@ -68,6 +68,102 @@ extension Client {
                 let result: Any = try await self.deletePrefixKeepingLocks(prefix, allowAll: allowAll, timeout: timeout)
                 return .result(result)
             }
+        case "colocate":
+            let prefix = try given.need("prefix", given.bytes("prefix"))
+            let segments = try given.int("segments") ?? 1
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.colocate(prefix)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.colocate(prefix, segments: segments, timeout: timeout)
+                return .result(result)
+            }
+        case "colocations":
+            let timeout = try given.time("timeout_ms")
+            if count == 0 {
+                return {
+                    let result: Any = try await self.colocations()
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.colocations(timeout: timeout)
+                return .result(result)
+            }
+        case "enqueue":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let value = try given.need("value", given.bytes("value"))
+            let delay = try given.time("delay_ms") ?? .zero
+            let timeout = try given.time("timeout_ms")
+            if count == 2 {
+                return {
+                    let result: Any = try await self.enqueue(queue, value)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.enqueue(queue, value, delay: delay, timeout: timeout)
+                return .result(result)
+            }
+        case "queue_stats":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.queueStats(queue)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.queueStats(queue, timeout: timeout)
+                return .result(result)
+            }
+        case "dead_jobs":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let limit = try given.int("limit") ?? 100
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.deadJobs(queue)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.deadJobs(queue, limit: limit, timeout: timeout)
+                return .result(result)
+            }
+        case "requeue_job":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let id = try given.need("id", given.text("id"))
+            let timeout = try given.time("timeout_ms")
+            if count == 2 {
+                return {
+                    let result: Any = try await self.requeueJob(queue, id: id)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.requeueJob(queue, id: id, timeout: timeout)
+                return .result(result)
+            }
+        case "delete_job":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let id = try given.need("id", given.text("id"))
+            let timeout = try given.time("timeout_ms")
+            if count == 2 {
+                return {
+                    let result: Any = try await self.deleteJob(queue, id: id)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.deleteJob(queue, id: id, timeout: timeout)
+                return .result(result)
+            }
         case "status":
             return {
                 let result: Any = try await self.status()

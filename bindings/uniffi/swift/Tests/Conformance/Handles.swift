@@ -1,7 +1,7 @@
 import Distkv
 import Foundation
 
-/// The watches, leases and locks of one script, by name.
+/// The watches, leases, locks and jobs of one script, by name.
 final class Handles: @unchecked Sendable {
     /// Guards the other properties.
     private let mutex = NSLock()
@@ -59,7 +59,7 @@ final class Handles: @unchecked Sendable {
 
     /// The call of a script on a handle; `nil` for other operations.
     func call(_ verb: String, _ with: inout Arguments) throws -> Call? {
-        let verbs = ["revoke", "release", "renew", "is_lost", "wait_lost", "events", "unwatch"]
+        let verbs = ["revoke", "release", "ack", "retry", "renew", "is_lost", "wait_lost", "events", "unwatch"]
         guard verbs.contains(verb) else { return nil }
         let name = try with.need("handle", with.text("handle"))
         switch (verb, try find(name, (any Sendable).self)) {
@@ -75,6 +75,13 @@ final class Handles: @unchecked Sendable {
         case ("is_lost", let lock as Lock): return { .result(lock.isLost) }
         case ("wait_lost", let lease as Lease): return waiting { try await lease.awaitLoss() }
         case ("wait_lost", let lock as Lock): return waiting { try await lock.awaitLoss() }
+        case ("renew", let job as Job): return waiting { try await job.renew() }
+        case ("is_lost", let job as Job): return { .result(job.isLost) }
+        case ("wait_lost", let job as Job): return waiting { try await job.awaitLoss() }
+        case ("ack", let job as Job): return waiting { try await job.ack() }
+        case ("retry", let job as Job):
+            let delay = try with.time("delay_ms") ?? .zero
+            return waiting { try await job.retry(delay: delay) }
         case ("events", let watch as Watch):
             let count = try with.need("count", with.int("count"))
             return { try await inTime { try await self.events(count, of: watch, named: name) } }

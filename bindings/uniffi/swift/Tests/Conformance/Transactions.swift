@@ -59,6 +59,11 @@ extension Client {
             let (ttl, keep) = (try with.time("ttl_ms"), try with.bool("keep_ttl"))
             try with.end()
             return Value(of: try await tx.increment(bytes(key), by: Int(by), ttl: ttl, keepTTL: keep))
+        case (.text("enqueue")?, let name?) where step.count == 4:
+            guard case .number(let delay) = step[3] else { throw Problem("invalid arguments of enqueue") }
+            return .text(try tx.enqueue(bytes(name), bytes(step[2]), delay: .milliseconds(Int(delay))))
+        case (.text("ack")?, .text(let name)?):
+            try tx.ack(handles.find(name, Job.self))
         case (.text("fence")?, .text(let name)?):
             try tx.fence(handles.find(name, Lock.self))
         case (.text("delete")?, let key?):

@@ -289,6 +289,12 @@ public class Client internal constructor(
     public suspend fun commit(checks: Iterable<Check>, writes: Iterable<Change>, timeout: Duration? = null): List<Changed> =
         commit(checks, writes, timeout, fence = NO_FENCE)
 
+    /** The queue with this name, which has 1 to 200 bytes and no `/`. Makes no network call; queues need not be created. */
+    public fun queue(name: ByteArray): Queue = Queue(this, name.copyOf())
+
+    /** The same for text. */
+    public fun queue(name: String): Queue = queue(name.utf8())
+
     // BEGIN GENERATED: kotlin_client
 
     /**
@@ -367,6 +373,96 @@ public class Client internal constructor(
     /** The same for text. */
     public suspend fun deletePrefixKeepingLocks(prefix: String, allowAll: Boolean = false, timeout: Duration? = null): Long =
         deletePrefixKeepingLocks(prefix.utf8(), allowAll, timeout)
+
+    /**
+     * Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
+     * byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or
+     * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds.
+     * For administrators only.
+     *
+     * [DistkvException.InvalidArgument] if the prefix has keys, is reserved or overlaps another rule;
+     * [DistkvException.Unsupported] below feature level 9.
+     */
+    public suspend fun colocate(prefix: ByteArray, segments: Int = 1, timeout: Duration? = null): Unit = awaited {
+        handle.colocate(prefix, segments.toLong(), changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun colocate(prefix: String, segments: Int = 1, timeout: Duration? = null): Unit =
+        colocate(prefix.utf8(), segments, timeout)
+
+    /**
+     * Returns the rules that `colocate()` has declared, oldest first.
+     */
+    public suspend fun colocations(timeout: Duration? = null): List<Colocation> = awaited {
+        handle.colocations(changing(timeout))
+    }
+
+    /**
+     * Adds a job to a queue, and returns its id. The job becomes ready after the delay. Queues need not be
+     * created.
+     *
+     * [DistkvException.InvalidArgument] for a name that is empty, has a "/" or more than 200 bytes;
+     * [DistkvException.Unsupported] below feature level 9.
+     */
+    public suspend fun enqueue(
+        queue: ByteArray,
+        value: ByteArray,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = unlessCancelled {
+        handle.enqueue(queue, value, delay.milliseconds(), changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun enqueue(queue: String, value: String, delay: Duration = Duration.ZERO, timeout: Duration? = null): String =
+        enqueue(queue.utf8(), value.utf8(), delay, timeout)
+
+    /**
+     * Counts the jobs of a queue, at a cost that does not depend on their number.
+     */
+    public suspend fun queueStats(queue: ByteArray, timeout: Duration? = null): QueueStats = awaited {
+        handle.queueStats(queue, changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun queueStats(queue: String, timeout: Duration? = null): QueueStats =
+        queueStats(queue.utf8(), timeout)
+
+    /**
+     * Returns the oldest `limit` jobs of a queue's dead-letter list. [DistkvException.InvalidArgument] for a
+     * limit above 1,000.
+     */
+    public suspend fun deadJobs(queue: ByteArray, limit: Int = 100, timeout: Duration? = null): List<DeadJob> = awaited {
+        handle.deadJobs(queue, limit.toLong(), changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun deadJobs(queue: String, limit: Int = 100, timeout: Duration? = null): List<DeadJob> =
+        deadJobs(queue.utf8(), limit, timeout)
+
+    /**
+     * Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
+     * that list.
+     */
+    public suspend fun requeueJob(queue: ByteArray, id: String, timeout: Duration? = null): Boolean = unlessCancelled {
+        handle.requeueJob(queue, id, changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun requeueJob(queue: String, id: String, timeout: Duration? = null): Boolean =
+        requeueJob(queue.utf8(), id, timeout)
+
+    /**
+     * Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
+     */
+    public suspend fun deleteJob(queue: ByteArray, id: String, timeout: Duration? = null): Boolean = unlessCancelled {
+        handle.deleteJob(queue, id, changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun deleteJob(queue: String, id: String, timeout: Duration? = null): Boolean =
+        deleteJob(queue.utf8(), id, timeout)
 
     /**
      * Returns the status of the responding node and its cluster.

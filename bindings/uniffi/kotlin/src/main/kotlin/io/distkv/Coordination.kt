@@ -331,7 +331,7 @@ public sealed class Coordination {
  * Like [unlessCancelled], but frees a handle that arrives together with a cancellation, so that no lock stays held. The generated
  * call would leak that handle if it were cancelled itself, so it runs to its end and is cancelled through a token.
  */
-private suspend fun <T : Disposable?> acquired(call: suspend (Cancel) -> T): T {
+internal suspend fun <T : Disposable?> acquired(call: suspend (Cancel) -> T): T {
     var handle: T? = null
     val cancel = native { Cancel() }
     val result =

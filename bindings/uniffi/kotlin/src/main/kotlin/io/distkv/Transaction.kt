@@ -111,6 +111,21 @@ public class Transaction internal constructor(private val handle: TransactionHan
     /** Makes the commit depend on a lock. If that is lost, [Client.transact] throws [DistkvException.Conflict] with no retry. */
     public fun fence(fence: FenceRef): Unit = native { handle.fence(fence.toNative()) }
 
+    /** Adds a job to a queue when the transaction commits, and returns its id. */
+    public fun enqueue(queue: ByteArray, value: ByteArray, delay: Duration = Duration.ZERO): String =
+        native { handle.enqueue(queue, value, delay.milliseconds()) }
+
+    /** The same for text. */
+    public fun enqueue(queue: String, value: String, delay: Duration = Duration.ZERO): String =
+        enqueue(written(queue), written(value), delay)
+
+    /** The same for text. */
+    public fun enqueue(queue: String, value: ByteArray, delay: Duration = Duration.ZERO): String =
+        enqueue(written(queue), value, delay)
+
+    /** Acknowledges a job with the commit. If its claim is lost, [Client.transact] throws [DistkvException.Conflict]. */
+    public fun ack(job: ClaimedJob): Unit = native { handle.ack(job.handle) }
+
     /** Buffers a delete until the commit. */
     public fun delete(key: ByteArray): Unit = native { handle.delete(key) }
 

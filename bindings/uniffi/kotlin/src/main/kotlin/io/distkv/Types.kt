@@ -80,4 +80,13 @@ public typealias UpgradeStatus = io.distkv.ffi.UpgradeStatus
 
 /** A summary of a complete backup. */
 public typealias BackupInfo = io.distkv.ffi.BackupInfo
+
+/** A rule that keeps related keys in one partition. */
+public typealias Colocation = io.distkv.ffi.Colocation
+
+/** The jobs of a queue. */
+public typealias QueueStats = io.distkv.ffi.QueueStats
+
+/** A job in the dead-letter list. */
+public typealias DeadJob = io.distkv.ffi.DeadJob
 // END GENERATED

@@ -1,5 +1,6 @@
 package io.distkv.conformance
 
+import io.distkv.ClaimedJob
 import io.distkv.Client
 import io.distkv.Entry
 import io.distkv.Event
@@ -23,9 +24,9 @@ class Expires(ttl: Ttl) {
     val seconds: Double? = ttl.remaining?.let { ceil(it / 100.seconds) * 100 }
 }
 
-/** The watches, leases and locks of one script, by name. */
+/** The watches, leases, locks and jobs of one script, by name. */
 class Handles : AutoCloseable {
-    private val named = ConcurrentHashMap<String, AutoCloseable>()
+    private val named = ConcurrentHashMap<String, Any>()
     private val opened = ConcurrentLinkedQueue<AutoCloseable>()
     private val lastEvents = ConcurrentHashMap<Watch, Event>()
 
@@ -40,7 +41,10 @@ class Handles : AutoCloseable {
             (handle as? Lock)?.token
         }
 
-        "revoke", "release", "renew", "is_lost" -> begin(find(arguments["handle"]), verb, arguments - "handle")
+        "claim" -> begin(client.queue(bytes(arguments["queue"])), verb, arguments - "handle" - "queue")
+            ?.also { named[arguments["handle"] as String] = it }
+
+        "revoke", "release", "ack", "retry", "renew", "is_lost" -> begin(find(arguments["handle"]), verb, arguments - "handle")
 
         "wait_lost" -> inTime { begin(find(arguments["handle"]), "await_loss", arguments - "handle") }
 
@@ -69,6 +73,7 @@ class Handles : AutoCloseable {
     private fun action(action: List<*>): List<*> = when (action.first()) {
         "put_lease" -> action.dropLast(1) + find<Lease>(action.last())
         "fence" -> action.dropLast(1) + find<Lock>(action.last())
+        "ack" -> action.dropLast(1) + find<ClaimedJob>(action.last())
         else -> action
     }
 

@@ -1,6 +1,7 @@
 package io.distkv.conformance
 
 import io.distkv.Check
+import io.distkv.ClaimedJob
 import io.distkv.Client
 import io.distkv.Lease
 import io.distkv.Lock
@@ -32,6 +33,8 @@ suspend fun transact(client: Client, arguments: Map<String, Any?>): Transacted {
                     "put_lease" -> tx.put(bytes(step[1]), bytes(step[2]), lease = step[3] as Lease)
                     "put_keep" -> tx.put(bytes(step[1]), bytes(step[2]), keepTtl = true)
                     "increment" -> reads.add(increment(tx, step))
+                    "enqueue" -> reads.add(tx.enqueue(bytes(step[1]), bytes(step[2]), (step[3] as Long).milliseconds))
+                    "ack" -> tx.ack(step[1] as ClaimedJob)
                     "fence" -> tx.fence(step[1] as Lock)
                     "delete" -> tx.delete(bytes(step[1]))
                     "interfere" -> if (attempts == 1) client.put(bytes(step[1]), bytes(step[2]))

@@ -1,0 +1,287 @@
+//! `distkv_job`: exports to claim and end the jobs of a queue. The other calls on queues are generated.
+#![allow(unsafe_code, reason = "exports are `no_mangle`")]
+
+use std::ptr;
+use std::time::Duration;
+
+use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
+use kvcore::api::{Bytes, ClaimOptions, Job, Op, Result};
+
+use crate::bytes::{distkv_bytes, distkv_slice};
+use crate::client::distkv_client;
+use crate::error::distkv_error;
+use crate::future::{self, distkv_future};
+use crate::handles::{Out, Slot};
+use crate::options::{distkv_options, set};
+use crate::transaction::{self, distkv_transaction};
+use crate::{bytes, guard, handles, lease};
+
+/// A claimed job of a queue. By default the library renews the claim in the background. Freeing a job that was not
+/// acknowledged retries it. May be used from any number of threads at once.
+pub struct distkv_job {
+    job: Slot<Job>,
+    id: Bytes,
+    value: Bytes,
+    attempts: u32,
+}
+
+impl distkv_job {
+    fn if_claimed(job: Option<Job>) -> Result<Option<distkv_job>> {
+        let Some(job) = job else { return Ok(None) };
+        let (id, value, attempts) = (job.id().into(), job.value().clone(), job.attempts());
+        Ok(Some(distkv_job { job: Slot::new("job", job)?, id, value, attempts }))
+    }
+
+    fn get(job: *const distkv_job) -> Result<Job> {
+        handles::look(job, "job", |job| job.job.get())
+    }
+}
+
+fn output(
+    job: *mut *mut distkv_job,
+    claim: &dyn Fn() -> Result<Option<distkv_job>>,
+) -> *mut distkv_error {
+    guard::call(|| {
+        let out = Out::required(job, "job", ptr::null_mut())?;
+        out.set(claim()?.map_or(ptr::null_mut(), handles::give));
+        Ok(())
+    })
+}
+
+fn field<T: Copy>(job: *const distkv_job, none: T, read: fn(&distkv_job) -> T) -> T {
+    guard::answer(none, || handles::look_if_any(job, |job| job.map_or(none, read)))
+}
+
+/// Claim: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
+/// Default: 5. Since API version 11.
+///
+/// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_options_set_max_attempts(
+    options: *mut distkv_options,
+    attempts: u32,
+) -> *mut distkv_error {
+    set(options, |options| {
+        options.max_attempts = Some(attempts);
+        Ok(())
+    })
+}
+
+/// Claims the first ready job of a queue, and blocks while there is none. Since API version 11.
+///
+/// @param queue   The name of the queue. Borrowed for the call.
+/// @param ttl_ms  How long the claim lasts without renewal, in milliseconds; at least 100.
+/// @param wait_ms Maximum wait in milliseconds; 0 for no limit. A ready job is claimed however short the wait is.
+/// @param options Options (max attempts, manual renewal), NULL for the defaults. Read during the call only.
+/// @param job     Receives the job; NULL if there was none in time, which is not an error, and on failure. Free it
+///                with distkv_job_free, before the client.
+/// @return As distkv_client_enqueue.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_claim(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    ttl_ms: u64,
+    wait_ms: u32,
+    options: *const distkv_options,
+    job: *mut *mut distkv_job,
+) -> *mut distkv_error {
+    output(job, &|| {
+        distkv_job::if_claimed(guard::wait(|| claim(client, queue, ttl_ms, wait_ms, options))?)
+    })
+}
+
+/// Asynchronous form of distkv_client_claim, with the same arguments. Cancel the future to stop waiting; freeing it
+/// does not. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_get_job returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_claim_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    ttl_ms: u64,
+    wait_ms: u32,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    distkv_future::begin(|| claim(client, queue, ttl_ms, wait_ms, options), distkv_job::if_claimed)
+}
+
+fn claim(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    ttl_ms: u64,
+    wait_ms: u32,
+    given: *const distkv_options,
+) -> Result<Op<Option<Job>>> {
+    let client = distkv_client::get(client)?;
+    let mut options = ClaimOptions::default();
+    options.ttl = Duration::from_millis(ttl_ms);
+    options.wait = future::limit(wait_ms);
+    options.manual_renewal = distkv_options::for_lock(given).manual_renewal;
+    options.max_attempts =
+        handles::look_if_any(given, |given| given?.max_attempts).unwrap_or(options.max_attempts);
+    Ok(client.claim(bytes::copy(queue, "queue", KEY_BYTES)?, options))
+}
+
+/// Takes the result of distkv_client_claim_async. Blocks until the future is complete. A job that is never taken is
+/// retried when the future is freed. Since API version 11.
+///
+/// @param job Receives the job; NULL if there was none in time, and on failure. Free it with distkv_job_free.
+/// @return As distkv_client_claim; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_future_get_job(
+    future: *const distkv_future,
+    job: *mut *mut distkv_job,
+) -> *mut distkv_error {
+    output(job, &|| distkv_future::take(future))
+}
+
+/// Returns the id of a job, which is the same in every attempt. Borrowed, not NUL-terminated, and valid until
+/// distkv_job_free. Empty if `job` is NULL. Thread-safe. Since API version 11.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_id(job: *const distkv_job) -> distkv_slice {
+    field(job, distkv_slice::nothing(), |job| distkv_slice::lent(&job.id))
+}
+
+/// Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe. Since
+/// API version 11.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_value(job: *const distkv_job) -> distkv_slice {
+    field(job, distkv_slice::nothing(), |job| distkv_slice::lent(&job.value))
+}
+
+/// Returns how often a job has been claimed, including this time. 0 if `job` is NULL. Thread-safe. Since API
+/// version 11.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_attempts(job: *const distkv_job) -> u32 {
+    field(job, 0, |job| job.attempts)
+}
+
+/// Deletes a job, because it is done. The handle must still be freed. Since API version 11.
+///
+/// @return As distkv_client_put; DISTKV_CONFLICT if the claim has ended.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_ack(job: *const distkv_job) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.ack())))
+}
+
+/// Asynchronous form of distkv_job_ack. The job may be freed before the future completes. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_ack_async(job: *const distkv_job) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_job::get(job)?.ack()), Ok)
+}
+
+/// Returns a job to the end of its queue after `delay_ms` milliseconds. After its last attempt it goes to the
+/// dead-letter list instead. The handle must still be freed. Since API version 11.
+///
+/// @return As distkv_job_ack.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_retry(job: *const distkv_job, delay_ms: u64) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.retry(Duration::from_millis(delay_ms)))))
+}
+
+/// Asynchronous form of distkv_job_retry. The job may be freed before the future completes. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_retry_async(
+    job: *const distkv_job,
+    delay_ms: u64,
+) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_job::get(job)?.retry(Duration::from_millis(delay_ms))), Ok)
+}
+
+/// Restarts the TTL of a claim; see distkv_options_set_manual_renewal. Since API version 11.
+///
+/// @return As distkv_client_put; DISTKV_CONFLICT if the claim may have been lost.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_renew(job: *const distkv_job) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.renew())))
+}
+
+/// Asynchronous form of distkv_job_renew. The job may be freed before the future completes. Since API version 11.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_renew_async(job: *const distkv_job) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_job::get(job)?.renew()), Ok)
+}
+
+/// Returns whether a claim may have ended: no renewal was confirmed for a whole TTL, the job was acknowledged,
+/// retried or deleted, or its client was closed. Once true, it stays true. true also if `job` is NULL, and in a
+/// forked child. Never blocks. Thread-safe. Since API version 11.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_is_lost(job: *const distkv_job) -> bool {
+    guard::answer(true, || distkv_job::get(job).map_or(true, |job| job.is_lost()))
+}
+
+/// Blocks until distkv_job_is_lost is true. Since API version 11.
+///
+/// @param timeout_ms Maximum wait in milliseconds; 0 for no limit.
+/// @param lost       Receives whether it is lost, false on timeout and on failure. May be NULL.
+/// @return As distkv_lease_wait_lost.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_wait_lost(
+    job: *const distkv_job,
+    timeout_ms: u32,
+    lost: *mut bool,
+) -> *mut distkv_error {
+    lease::wait_lost(&|| Ok(distkv_job::get(job)?.lost()), timeout_ms, lost)
+}
+
+/// Asynchronous form of distkv_job_wait_lost, without a time limit. Cancel the future to stop waiting. Since API
+/// version 11.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_wait_lost_async(job: *const distkv_job) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_job::get(job)?.lost()), Ok)
+}
+
+/// Frees a job without blocking. Unless it was acknowledged or retried, or a call in flight does so, it is retried
+/// in the background. NULL does nothing; neither does a job claimed before a fork, in the child. No other thread may
+/// be using the handle. Since API version 11.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_free(job: *mut distkv_job) {
+    guard::answer((), || {
+        if let Some(handle) = handles::take_back(job) {
+            handle.job.end(|_| Ok(()));
+        }
+    });
+}
+
+/// Adds a job to a queue when the transaction commits. The arguments are as for distkv_client_enqueue. Does not
+/// block. Since API version 11.
+///
+/// @param id Receives the id of the job, NULL on failure. Free it with distkv_bytes_free. May be NULL.
+/// @return As distkv_transaction_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_transaction_enqueue(
+    transaction: *const distkv_transaction,
+    queue: distkv_slice,
+    value: distkv_slice,
+    delay_ms: u64,
+    id: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let out = Out::optional(id, ptr::null_mut());
+    transaction::write(transaction, |attempt| {
+        let queue = bytes::copy(queue, "queue", KEY_BYTES)?;
+        let value = bytes::copy(value, "value", VALUE_BYTES)?;
+        let id = attempt.enqueue(queue, value, Duration::from_millis(delay_ms))?;
+        out.set_with(|| handles::give(distkv_bytes::new(id.into())));
+        Ok(())
+    })
+}
+
+/// Acknowledges a job when the transaction commits, so that its writes happen exactly once. If the claim is lost by
+/// then, the commit returns DISTKV_CONFLICT and is not retried. Does not block. Since API version 11.
+///
+/// @return As distkv_transaction_put.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_transaction_ack(
+    transaction: *const distkv_transaction,
+    job: *const distkv_job,
+) -> *mut distkv_error {
+    transaction::write(transaction, |attempt| attempt.ack(&distkv_job::get(job)?))
+}
