@@ -1,7 +1,7 @@
 """One cluster of four programs, in Python, C++, Kotlin and Swift, each with a node inside.
 
 They work off a queue that the cluster keeps. When a third of the jobs is done, one of the four is killed in the middle of a job,
-which another one does when the job's lock expires. A picture shows how far each job is, a table who did how many.
+which another one does when the job's claim expires. A picture shows how far each job is, a table who did how many.
 
 Exit status: 0 if each job was done once, else 1.
 """
@@ -80,11 +80,13 @@ def run(home: Path, languages: Sequence[str], jobs: int) -> Result:
             say(f"{len(cluster)} processes are one cluster, which gets {jobs} jobs")
             say(". is open, p taken by Python, P done by Python")
             began = time.monotonic()
-            client.put_many({f"job/{n:03}": "open" for n in range(jobs)})
+            for n in range(jobs):
+                client.queue("jobs").put(str(n))
             killed = watch(client, members, cluster, jobs)
             seconds = time.monotonic() - began
-            client.put("stop", "now")
-            done = Counter(state.decode().removeprefix("done by ") for _, state in client.scan(prefix="job/"))
+            for _ in cluster:
+                client.queue("jobs").put("stop")
+            done = Counter(name.decode() for _, name in client.scan(prefix="done/"))
         left = [member for member in cluster if member is not killed]
         # None may end before all are through: they are a majority only together.
         counted = {member.name: first_line(member.process, ENDS_WITHIN) for member in left}
@@ -96,30 +98,28 @@ def run(home: Path, languages: Sequence[str], jobs: int) -> Result:
 def watch(client: distkv.Client, members: Members, cluster: Sequence[Member], count: int) -> Member | None:
     """Shows progress until `count` jobs are done. Kills one member during a job, and returns that member."""
     killed: Member | None = None
-    jobs: dict[bytes, str] = {}
+    letters = ["."] * count
     done, shown = 0, 0.0
-    with client.watch(prefix="job/", initial=True) as events:
+    with client.watch(prefix="", initial=True) as events:
         while done < count:
             event = events.next(timeout=PROGRESS_WITHIN)
             if event is None:
                 raise MemberFailed(f"no job has changed for {PROGRESS_WITHIN:.0f} seconds")
-            state = jobs[event.key] = (event.value or b"open").decode()
-            done = sum(state.startswith("done") for state in jobs.values())
-            if len(jobs) == count and (time.monotonic() - shown > 0.5 or done == count):
-                say("".join(letter(jobs[key]) for key in sorted(jobs)))
+            state, _, job = event.key.decode().partition("/")
+            if state not in ("taken", "done") or letters[int(job)].isupper():
+                continue
+            name = (event.value or b"").decode()
+            letters[int(job)] = name[0] if state == "done" else name[0].lower()
+            done += state == "done"
+            if time.monotonic() - shown > 0.5 or done == count:
+                say("".join(letters))
                 shown = time.monotonic()
             # Of two members neither could go on without the other.
-            if killed is None and len(cluster) > 2 and state.startswith("taken") and 3 * done >= count:
-                killed = next(member for member in cluster if state == f"taken by {member.name}")
+            if killed is None and len(cluster) > 2 and state == "taken" and 3 * done >= count:
+                killed = next(member for member in cluster if member.name == name)
                 members.kill(killed)
-                say(f"killed {killed.name}, which had just taken {event.key.decode()}")
+                say(f"killed {name}, which had just taken job {job}")
     return killed
-
-
-def letter(state: str) -> str:
-    """`.` for a job that is open, `k` if Kotlin has taken it, `K` if Kotlin has done it."""
-    how_far, _, name = state.partition(" by ")
-    return {"open": ".", "taken": name[:1].lower(), "done": name[:1]}[how_far]
 
 
 def end(member: Member) -> None:

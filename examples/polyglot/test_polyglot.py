@@ -14,42 +14,25 @@ MISSING = polyglot.missing()
 
 
 @pytest.mark.parametrize("language", polyglot.WORKERS)
-def test_a_worker_does_what_is_left_and_counts_what_it_did(language: str, tmp_path: Path) -> None:
+def test_a_worker_completes_and_counts_only_jobs_that_it_still_holds(language: str, tmp_path: Path) -> None:
     if language in MISSING:
         pytest.skip(f"no {language}: {MISSING[language]}")
     with Members(tmp_path) as members:
         worker = members.start(language, polyglot.worker(language))
         with distkv.connect(worker.address, timeout=30) as db:
-            # The holder of this lock stops renewing it, so only the lock's expiry tells the worker to take the job.
-            with distkv.connect(worker.address, timeout=30) as crashed:
-                lock = crashed.lock("job/left", ttl=5)
-                db.put("job/left", "taken by nobody")
-            with db.watch(prefix="job/") as events:
-                db.put_many({f"job/{n}": "open" for n in range(9)})
-                take_over_one_job(language, db, events)
-                while any(not state.startswith(b"done") for _, state in db.scan(prefix="job/")):
-                    assert events.next(timeout=60)
-            assert lock.lost
-            db.put("stop", "now")
+            queue = db.queue("jobs")
+            with db.watch(prefix="taken/") as events:
+                ids = {f"taken/{n}".encode(): queue.put(str(n)) for n in range(10)}
+                # The worker loses the claim of a deleted job, so it must neither complete nor count that.
+                while (event := events.next(timeout=60)) and not queue.delete(ids[event.key]):
+                    pass
+            queue.put("stop")
             said = first_line(worker.process, 60)
-            jobs = sorted(state.decode() for _, state in db.scan(prefix="job/"))
+            jobs = [name.decode() for _, name in db.scan(prefix="done/")]
         worker.process.communicate(timeout=60)
-    assert jobs == sorted(["done by another", *[f"done by {language}"] * 9])
+    assert jobs == [language] * 9
     assert said == f"{language} did 9 jobs"
     assert worker.process.returncode == 0
-
-
-def take_over_one_job(worker: str, db: distkv.Client, events: distkv.Watch) -> None:
-    """Breaks the lock of a job in progress and completes the job, as another worker would after the lock's TTL."""
-    while event := events.next(timeout=60):
-        if event.value == f"taken by {worker}".encode():
-            unchanged = distkv.Check.revision(event.key, event.revision)
-            try:
-                db.commit([unchanged], [("delete", b"_locks/" + event.key), ("put", event.key, "done by another")])
-                return
-            except distkv.ConflictError:
-                pass  # the worker has completed it
-    raise AssertionError(f"{worker} took no job")
 
 
 def test_all_together_do_each_job_once() -> None:

@@ -2,13 +2,12 @@
 //
 //     worker DIRECTORY [MEMBER...]
 //
-// The worker watches for jobs, locks one, and writes its result fenced by the lock. README.md describes the protocol. The
+// The worker claims a job, and commits its result together with the acknowledgement. README.md describes the protocol. The
 // Python, Kotlin and Swift workers are the same program.
 
 #include <chrono>
 #include <iostream>
 #include <string>
-#include <string_view>
 #include <thread>
 
 #include <distkv.hpp>
@@ -16,64 +15,29 @@
 using namespace std::chrono_literals;
 
 static const std::string name = "C++";
-static constexpr auto lock_ttl = 3s; // until the job of a crashed worker is free again
 
-static bool starts_with(std::string_view text, std::string_view prefix)
-{
-    return text.substr(0, prefix.size()) == prefix;
-}
-
-// Whether the job exists and is not done.
-static bool pending(const distkv::client &db, std::string_view job)
-{
-    auto state = db.get(job).value();
-    return state && !starts_with(*state, "done");
-}
-
-// Does a job unless it is done or locked. Returns whether this worker completed it.
-static bool attempt(const distkv::client &db, std::string_view job)
-{
-    if (!pending(db, job)) {
-        return false;
-    }
-    auto lock = db.try_lock(job, lock_ttl).value(); // released by its destructor
-    if (!lock || !pending(db, job)) {               // another worker may have completed it just before
-        return false;
-    }
-    distkv::put_options fenced;
-    fenced.fence = lock->fence();
-    try {
-        db.put_with(job, "taken by " + name, fenced).value();
-        std::this_thread::sleep_for(200ms); // the job itself
-        db.put_with(job, "done by " + name, fenced).value();
-    } catch (const distkv::error &error) {
-        if (error.code() == distkv::errc::conflict) {
-            return false; // the lock was lost
-        }
-        throw;
-    }
-    return true;
-}
-
-// Does jobs until the key `stop` exists. Returns how many this worker did.
+// Does jobs until it gets the job `stop`. Returns how many this worker did.
 static int work(const distkv::client &db)
 {
-    constexpr std::string_view locks = "_locks/";
     int mine = 0;
-    distkv::watch_options everything;
-    everything.prefix = "";
-    everything.initial = true;
-    for (const auto &event : db.watch(everything).value()) {
-        auto job = event.key();
-        if (job == "stop") {
+    distkv::claim_options options;
+    options.ttl = 3s; // until the job of a crashed worker is free again
+    while (const auto job = db.queue("jobs").claim(options).value()) {
+        const std::string task(job->value());
+        if (task == "stop") {
+            job->ack().value();
             break;
         }
-        // A job may be available when it changes, and when its lock is released or expires.
-        if (starts_with(job, locks)) {
-            job.remove_prefix(locks.size());
-        }
-        if (starts_with(job, "job/") && attempt(db, job)) {
+        db.put("taken/" + task, name).value();
+        std::this_thread::sleep_for(200ms); // the job itself
+        const auto done = db.transact([&](distkv::transaction &tx) {
+            tx.put("done/" + task, name).value();
+            tx.ack(*job).value();
+        });
+        if (done.ok()) {
             mine++;
+        } else if (done.error().code() != distkv::errc::conflict) { // a conflict means that the claim was lost
+            throw done.error();
         }
     }
     return mine;
