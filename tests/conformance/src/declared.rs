@@ -3,7 +3,7 @@
 use kvcore::api;
 use serde::Deserialize;
 
-use crate::call::{Call, value};
+use crate::call::{self, Call};
 use crate::value::Data;
 use crate::verb::{Fresh, NewNode, Who, milli, reading, rescale, within};
 
@@ -240,85 +240,88 @@ impl Declared {
                 let by = by.unwrap_or(1);
                 let ttl = crate::verb::ttl_options(ttl_ms, keep_ttl);
                 let options = within(timeout_ms);
-                Call::of(client.increment_with(key, by, ttl, options), value)
+                Call::of(client.increment_with(key, by, ttl, options), call::value)
             }
             Declared::Count { prefix, consistency, prefer, timeout_ms } => {
                 let prefix = prefix.0;
                 let options = reading(consistency, prefer, timeout_ms);
-                Call::of(client.count(prefix, options), value)
+                Call::of(client.count(prefix, options), call::value)
             }
             Declared::DeletePrefix { prefix, allow_all, timeout_ms } => {
                 let prefix = prefix.0;
                 let options = within(timeout_ms);
-                Call::of(client.delete_prefix(prefix, allow_all, options), value)
+                Call::of(client.delete_prefix(prefix, allow_all, options), call::value)
             }
             Declared::DeletePrefixKeepingLocks { prefix, allow_all, timeout_ms } => {
                 let prefix = prefix.0;
                 let options = within(timeout_ms);
-                Call::of(client.delete_prefix_keeping_locks(prefix, allow_all, options), value)
+                Call::of(
+                    client.delete_prefix_keeping_locks(prefix, allow_all, options),
+                    call::value,
+                )
             }
             Declared::Colocate { prefix, segments, timeout_ms } => {
                 let prefix = prefix.0;
                 let segments = segments.unwrap_or(1);
                 let options = within(timeout_ms);
-                Call::of(client.colocate(prefix, segments, options), value)
+                Call::of(client.colocate(prefix, segments, options), call::value)
             }
             Declared::Colocations { timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.colocations(options), value)
+                Call::of(client.colocations(options), call::value)
             }
             Declared::Enqueue { queue, value, delay_ms, timeout_ms } => {
                 let queue = queue.0;
                 let value = value.0;
                 let delay = std::time::Duration::from_millis(delay_ms);
                 let options = within(timeout_ms);
-                Call::of(client.enqueue(queue, value, delay, options), value)
+                Call::of(client.enqueue(queue, value, delay, options), call::value)
             }
             Declared::QueueStats { queue, timeout_ms } => {
                 let queue = queue.0;
                 let options = within(timeout_ms);
-                Call::of(client.queue_stats(queue, options), value)
+                Call::of(client.queue_stats(queue, options), call::value)
             }
             Declared::DeadJobs { queue, limit, timeout_ms } => {
                 let queue = queue.0;
                 let limit = limit.unwrap_or(100);
                 let options = within(timeout_ms);
-                Call::of(client.dead_jobs(queue, limit, options), value)
+                Call::of(client.dead_jobs(queue, limit, options), call::value)
             }
             Declared::RequeueJob { queue, id, timeout_ms } => {
                 let queue = queue.0;
                 let options = within(timeout_ms);
-                Call::of(client.requeue_job(queue, id, options), value)
+                Call::of(client.requeue_job(queue, id, options), call::value)
             }
             Declared::DeleteJob { queue, id, timeout_ms } => {
                 let queue = queue.0;
                 let options = within(timeout_ms);
-                Call::of(client.delete_job(queue, id, options), value)
+                Call::of(client.delete_job(queue, id, options), call::value)
             }
-            Declared::Status {} => Call::of(client.status(), value),
-            Declared::Members {} => Call::of(client.members(), value),
-            Declared::Ring {} => Call::of(client.ring(), value),
+            Declared::Status {} => Call::of(client.status(), call::value),
+            Declared::Members {} => Call::of(client.members(), call::value),
+            Declared::Ring {} => Call::of(client.ring(), call::value),
             Declared::Plan { with, without, timeout_ms } => {
                 let with = with.into_iter().map(Into::into).collect();
                 let without = without.iter().map(|id| id.parse()).collect::<api::Result<_>>()?;
                 let options = within(timeout_ms);
-                Call::of(client.plan(with, without, options), value)
+                Call::of(client.plan(with, without, options), call::value)
             }
             Declared::Leave { node, timeout_ms } => {
                 let node = node.parse()?;
                 let options = within(timeout_ms);
-                Call::of(client.leave(node, options), value)
+                Call::of(client.leave(node, options), call::value)
             }
             Declared::Remove { node, force, timeout_ms } => {
                 let node = node.parse()?;
                 let options = within(timeout_ms);
-                Call::of(client.remove(node, force, options), value)
+                Call::of(client.remove(node, force, options), call::value)
             }
             Declared::Transfer { partition, node, timeout_ms } => {
                 let partition = api::PartitionId(partition);
                 let node = node.parse()?;
                 let options = within(timeout_ms);
-                Call::of(client.transfer(partition, node, options), value)
+                Call::of(client.transfer(partition, node, options), call::value)
             }
             Declared::Tune {
                 moves_per_node,
@@ -336,38 +339,38 @@ impl Declared {
                     max_dead_milli: max_dead_fraction.map(milli),
                 };
                 let options = within(timeout_ms);
-                Call::of(client.tune(change, options), value)
+                Call::of(client.tune(change, options), call::value)
             }
             Declared::Health { timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.health(options), value)
+                Call::of(client.health(options), call::value)
             }
             Declared::OkToStop { node, timeout_ms } => {
                 let node = node.parse()?;
                 let options = within(timeout_ms);
-                Call::of(client.ok_to_stop(node, options), value)
+                Call::of(client.ok_to_stop(node, options), call::value)
             }
             Declared::UpgradeStatus { timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.upgrade_status(options), value)
+                Call::of(client.upgrade_status(options), call::value)
             }
             Declared::FinalizeUpgrade { timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.finalize_upgrade(options), value)
+                Call::of(client.finalize_upgrade(options), call::value)
             }
             Declared::Scaling { timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.scaling(options), value)
+                Call::of(client.scaling(options), call::value)
             }
             Declared::Rescale { replication_factor, auto_split, split_size, timeout_ms } => {
                 let change = rescale(replication_factor, auto_split, split_size);
                 let options = within(timeout_ms);
-                Call::of(client.rescale(change, options), value)
+                Call::of(client.rescale(change, options), call::value)
             }
             Declared::Split { partition, timeout_ms } => {
                 let partition = api::PartitionId(partition);
                 let options = within(timeout_ms);
-                Call::of(client.split(partition, options), value)
+                Call::of(client.split(partition, options), call::value)
             }
             Declared::PlanScaling {
                 with,
@@ -381,42 +384,48 @@ impl Declared {
                 let without = without.iter().map(|id| id.parse()).collect::<api::Result<_>>()?;
                 let change = rescale(replication_factor, auto_split, split_size);
                 let options = within(timeout_ms);
-                Call::of(client.plan_scaling(with, without, change, options), value)
+                Call::of(client.plan_scaling(with, without, change, options), call::value)
             }
             Declared::AddUser { user, timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.change_access(api::AccessChange::AddUser { user }, options), value)
+                Call::of(
+                    client.change_access(api::AccessChange::AddUser { user }, options),
+                    call::value,
+                )
             }
             Declared::RemoveUser { user, timeout_ms } => {
                 let options = within(timeout_ms);
                 Call::of(
                     client.change_access(api::AccessChange::RemoveUser { user }, options),
-                    value,
+                    call::value,
                 )
             }
             Declared::AddRole { role, timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.change_access(api::AccessChange::AddRole { role }, options), value)
+                Call::of(
+                    client.change_access(api::AccessChange::AddRole { role }, options),
+                    call::value,
+                )
             }
             Declared::RemoveRole { role, timeout_ms } => {
                 let options = within(timeout_ms);
                 Call::of(
                     client.change_access(api::AccessChange::RemoveRole { role }, options),
-                    value,
+                    call::value,
                 )
             }
             Declared::GrantRole { user, role, timeout_ms } => {
                 let options = within(timeout_ms);
                 Call::of(
                     client.change_access(api::AccessChange::GrantRole { user, role }, options),
-                    value,
+                    call::value,
                 )
             }
             Declared::RevokeRole { user, role, timeout_ms } => {
                 let options = within(timeout_ms);
                 Call::of(
                     client.change_access(api::AccessChange::RevokeRole { user, role }, options),
-                    value,
+                    call::value,
                 )
             }
             Declared::GrantPrefix { role, prefix, permission, timeout_ms } => {
@@ -428,7 +437,7 @@ impl Declared {
                         api::AccessChange::GrantPrefix { role, prefix: prefix.into(), permission },
                         options,
                     ),
-                    value,
+                    call::value,
                 )
             }
             Declared::RevokePrefix { role, prefix, timeout_ms } => {
@@ -439,23 +448,23 @@ impl Declared {
                         api::AccessChange::RevokePrefix { role, prefix: prefix.into() },
                         options,
                     ),
-                    value,
+                    call::value,
                 )
             }
             Declared::CreateToken { user, timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.create_token(&user, options), value)
+                Call::of(client.create_token(&user, options), call::value)
             }
             Declared::RevokeToken { id, timeout_ms } => {
                 let options = within(timeout_ms);
                 Call::of(
                     client.change_access(api::AccessChange::RevokeToken { id }, options),
-                    value,
+                    call::value,
                 )
             }
             Declared::AccessList { timeout_ms } => {
                 let options = within(timeout_ms);
-                Call::of(client.access_list(options), value)
+                Call::of(client.access_list(options), call::value)
             }
         })
     }
