@@ -57,7 +57,9 @@ def test_all_that_is_offered_is_documented() -> None:
     assert not [name for name, text in DOCUMENTED.items() if not text]
 
 
-@pytest.mark.parametrize("page", ["python/README.md", "docs/python.md", "docs/transactions.md"])
+@pytest.mark.parametrize(
+    "page", ["python/README.md", "docs/python.md", "docs/transactions.md", "docs/keys.md", "docs/queues.md"]
+)
 def test_the_programs_of(page: str, run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They are one program, from top to bottom. What stands behind `print(..)  #` is printed, in that order."""
     monkeypatch.chdir(tmp_path)
