@@ -131,9 +131,9 @@ impl Drop for InFlight {
         {
             errors.inc();
         }
-        // A request for a lock is meant to wait.
+        // A request for a lock or a job is meant to wait.
         if took >= SLOW
-            && series.operation != "lock"
+            && !matches!(series.operation, "lock" | "claim")
             && let Some(suppressed) = all.slow.admit(all.created.elapsed())
         {
             let (duration_ms, outcome) =
