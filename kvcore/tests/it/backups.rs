@@ -231,7 +231,7 @@ fn a_refused_restore_changes_nothing() {
     let (whole, path) =
         (fs::read(&sample.file).unwrap(), |name: &str| sample.dir.path().join(name));
     fs::write(path("truncated"), &whole[..whole.len() - 1]).unwrap();
-    fs::write(path("newer"), [&whole[..14], &[2, 0], &whole[16..]].concat()).unwrap();
+    fs::write(path("newer"), [&whole[..14], &[99, 0], &whole[16..]].concat()).unwrap();
     let empty = start(None, Some(4)).unwrap();
     for (name, kind) in [
         ("truncated", Kind::Corruption),
