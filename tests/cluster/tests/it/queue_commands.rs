@@ -81,7 +81,12 @@ fn a_dead_job_is_listed_requeued_and_deleted() {
     let stage = Stage::new();
     let cluster = start(&stage);
     let id = put(&cluster, b"a\n\xff");
-    assert_eq!(queue(&cluster, "run", &["--max-attempts=1", "--", "false"]).code, Some(1));
+    for (program, status) in [("./typo", 127), ("no-such-program", 127), ("/dev/null", 126)] {
+        assert_eq!(queue(&cluster, "run", &["--max-attempts=1", "--", program]).code, Some(status));
+    }
+    assert_eq!(counts(&cluster), [1, 0, 0, 0]);
+    let failed = queue(&cluster, "run", &["--max-attempts=1", "--", "false"]);
+    assert!(failed.code == Some(1) && failed.stderr.contains("dead-letter"), "{failed:?}");
     assert_eq!(queue(&cluster, "dead", &[]).ok(), format!("{id}\t1\ta\\n\\xff\n"));
     let object = json!({ "id": id, "attempts": 1, "value_base64": "YQr/" });
     assert_eq!(parsed(queue(&cluster, "dead", &["--json"])), object);

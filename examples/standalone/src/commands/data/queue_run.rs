@@ -50,6 +50,10 @@ impl Run {
     /// # Errors
     /// `NotFound` if no job was ready; `Conflict` if the claim may have been lost; those of claiming and acknowledging.
     pub fn run(self) -> Result<u8> {
+        // A mistyped command must not use up the attempts of jobs.
+        if let Some(status) = supervisor::refusal(&self.command) {
+            return Ok(status);
+        }
         let (client, _) = self.target.connect()?;
         let events = Events::start()?;
         let mut options = ClaimOptions::default();
@@ -80,6 +84,8 @@ impl Run {
             job.ack().wait()?;
         } else if let Err(error) = job.retry(self.retry_delay).wait() {
             report::say(&format!("warning: the job was not returned to its queue: {error}"));
+        } else if job.attempts() >= self.max_attempts {
+            report::say(&format!("warning: job {} was moved to the dead-letter list", job.id()));
         }
         Ok(status)
     }

@@ -1,11 +1,13 @@
 //! Runs a command for as long as a lock or the claim of a job is held.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io;
+use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use kvcore::api::{Error, Kind, Op, Result};
+use rustix::io::Errno;
 use signal_hook::consts::{SIGCHLD, SIGINT, SIGTERM};
 
 use crate::child::Child;
@@ -20,6 +22,23 @@ pub fn command(words: &[OsString]) -> Command {
     let mut command = Command::new(words.first().cloned().unwrap_or_default());
     command.args(words.iter().skip(1));
     command
+}
+
+/// Reports a program that is missing or not executable, and returns the exit status for that.
+pub fn refusal(words: &[OsString]) -> Option<u8> {
+    let program = words.first()?;
+    let Err(which::Error::CannotFindBinaryPath) = which::which(program) else { return None };
+    let exists = program.as_encoded_bytes().contains(&b'/') && Path::new(program).exists();
+    Some(cannot_run(program, if exists { Errno::ACCESS } else { Errno::NOENT }.into()))
+}
+
+fn cannot_run(program: &OsStr, cause: io::Error) -> u8 {
+    let status = if cause.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+    let error = Error::new(Kind::InvalidArgument, "cannot run the command")
+        .with("program", program.display())
+        .because(cause);
+    report::say(&format!("error: {}: {error}", error.kind()));
+    status
 }
 
 /// Wakes the main thread for signals, exits of children and completed operations.
@@ -69,14 +88,7 @@ impl Events {
         self.wake_after(lost);
         let mut child = match Child::spawn(command) {
             Ok(child) => child,
-            Err(cause) => {
-                let status = if cause.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
-                let error = Error::new(Kind::InvalidArgument, "cannot run the command")
-                    .with("program", command.get_program().display())
-                    .because(cause);
-                report::say(&format!("error: {}: {error}", error.kind()));
-                return Some(status);
-            }
+            Err(cause) => return Some(cannot_run(command.get_program(), cause)),
         };
         loop {
             if let Some(status) = child.status() {
