@@ -44,6 +44,8 @@ impl Colocation {
             "the prefix of a key group must have 1 to 256 bytes"
         } else if [LOCKS, ELECTIONS, QUEUES].into_iter().any(|reserved| self.overlaps(reserved)) {
             "the prefixes `_locks/`, `_elections/` and `_queues/` are reserved; choose one that does not overlap them"
+        } else if self.is_pattern() {
+            "the prefix is literal and cannot have `*` or `{`; for keys like `user/{id}/name`, declare `user/` with 1 segment"
         } else if self.segments > SEGMENTS {
             "segments must be 0 to 16"
         } else if self.segments > 0 && !self.prefix.last().is_some_and(separates) {
@@ -56,6 +58,12 @@ impl Colocation {
     pub(crate) fn invalid(&self, message: &str) -> Error {
         let shown = self.prefix.get(..PREFIX_BYTES).unwrap_or(&self.prefix);
         Error::new(Kind::InvalidArgument, message).with("prefix", shown.escape_ascii())
+    }
+
+    /// Whether the prefix looks like a glob or a template. Rules are permanent, so such a mistake could not be undone.
+    fn is_pattern(&self) -> bool {
+        self.prefix.iter().all(u8::is_ascii_graphic)
+            && self.prefix.iter().any(|byte| b"*{".contains(byte))
     }
 
     fn overlaps(&self, prefix: &[u8]) -> bool {
@@ -136,7 +144,11 @@ impl Rules {
     /// Checks a rule that is not among these.
     pub(crate) fn check_new(&self, rule: &Colocation) -> Result<()> {
         if let Some(other) = self.all().iter().find(|other| other.overlaps(&rule.prefix)) {
-            let message = "the prefix overlaps that of another rule, and rules are permanent; choose another prefix";
+            let message = if other.prefix == rule.prefix {
+                "the prefix is already declared with another number of segments, and rules are permanent; choose another prefix"
+            } else {
+                "the prefix overlaps that of another rule, and rules are permanent; choose another prefix"
+            };
             let error = rule.invalid(message).with("rule", other.prefix.escape_ascii());
             return Err(error.with("segments", other.segments));
         }
@@ -263,7 +275,9 @@ mod tests {
     #[test]
     fn a_bad_rule_is_refused_with_its_cause() {
         for (prefix, segments, cause) in [
-            ("user/", 2, "overlaps"),
+            ("user/", 2, "already declared"),
+            ("g/*", 1, "literal"),
+            ("g/{id}/", 1, "literal"),
             ("user/7/", 0, "overlaps"),
             ("u", 0, "overlaps"),
             ("_", 0, "reserved"),
