@@ -19,7 +19,7 @@ use super::session::Session;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::types::{
     Budget, Change, Command, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome, Owner,
-    PartitionId, Result, Revision, Seam, SessionId,
+    PartitionId, Result, Revision, Seam, SessionId, level,
 };
 
 /// The verbs over a cluster. Cheap to clone; all clones share one session.
@@ -188,7 +188,9 @@ impl Client {
         let deadline = Instant::now() + timeout.min(retry::LONGEST);
         let first = self.ask(question.clone(), timeout).await;
         let unknown = |answer: &Result<_>| {
-            answer.as_ref().is_err_and(|error| error.kind() == Kind::Unsupported)
+            answer
+                .as_ref()
+                .is_err_and(|error| error.kind() == Kind::Unsupported && !level::is_too_low(error))
         };
         let (true, Way::Routed(router)) = (unknown(&first), &self.way) else { return first };
         for peer in router.members() {

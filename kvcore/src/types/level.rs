@@ -54,6 +54,11 @@ pub fn require(current: FeatureLevel, needed: FeatureLevel, feature: &str) -> Re
     ))
 }
 
+/// Whether an error, possibly of another node, is that of [`require`].
+pub(crate) fn is_too_low(error: &Error) -> bool {
+    error.kind() == Kind::Unsupported && error.message().contains("needs feature level")
+}
+
 /// A level read from disk or received from a peer.
 ///
 /// # Errors
