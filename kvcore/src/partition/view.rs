@@ -10,10 +10,7 @@ use super::expiry::apply::{Expires, Record};
 use super::records;
 use super::replica::Replica;
 use crate::engine::{Family, Item, Measure, Page, View, keys};
-use crate::types::{Error, GroupId, Kind, Result, Revision};
-
-/// The largest page that is read on an async thread: the first page of a scan.
-const SMALL_BYTES: usize = 8 * 1024;
+use crate::types::{Error, GroupId, Kind, Result, Revision, limits};
 
 /// A value, and the revision that wrote it.
 pub type Value = (Bytes, Revision);
@@ -119,7 +116,7 @@ impl Moment {
     /// # Errors
     /// As [`get`](Moment::get).
     pub fn page_cached(&self, span: &Span) -> Result<Option<(Vec<Pair>, bool)>> {
-        if span.bytes > SMALL_BYTES {
+        if span.bytes > limits::FIRST_PAGES_BYTES {
             return Ok(None);
         }
         let (range, measure) = span.bounds(self.group());

@@ -42,6 +42,9 @@ pub const POLL_FILTERS: usize = 256;
 pub const ANSWER_BYTES: usize = 256 * 1024 * 1024;
 /// Maximum size of a scan page in bytes, unless its first pair alone is larger.
 pub const PAGE_BYTES: usize = 1024 * 1024;
+/// The bytes that a scan first requests, divided among its partitions. A cached page up to this size is read on an async
+/// thread.
+pub(crate) const FIRST_PAGES_BYTES: usize = 64 * 1024;
 /// Maximum pairs per scan page.
 pub const PAGE_PAIRS: usize = 10_000;
 /// Maximum gets and pages in one batch of reads. Part of the wire protocol.

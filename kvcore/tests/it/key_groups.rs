@@ -29,7 +29,7 @@ fn work_within_a_group_involves_one_partition() {
     let cluster = Cluster::start(1, 8, false);
     let client = thin(&cluster);
     colocate(&client, "user/").unwrap();
-    fill(&client, &keys("user/7/", 20), "v");
+    fill(&client, &keys("user/7/", 20), "v".repeat(2000));
     fill(&cluster.client(0), &keys("user/70/", 20), "v");
     let requests =
         |name| metric(cluster.node(0), &format!("requests_total{{operation=\"{name}\"}}"));

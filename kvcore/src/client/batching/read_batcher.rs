@@ -28,7 +28,7 @@ use crate::types::{Copier, Error, Freshness, Kind, NodeId, PartitionId, Result, 
 /// A batch is sent without waiting once it has this many bytes of keys and requested pages.
 const BATCH_BYTES: usize = 512 * 1024;
 /// A read with more bytes of keys and requested pages goes alone.
-const READ_BYTES: usize = 10 * 1024;
+const READ_BYTES: usize = limits::FIRST_PAGES_BYTES + 2 * 1024;
 /// A read with a shorter timeout goes alone, so that it spends none of it waiting for a batch.
 const SHORTEST: Duration = Duration::from_millis(100);
 /// How long a node of a version without batches is not sent another.

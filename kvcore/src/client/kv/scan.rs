@@ -32,7 +32,7 @@ use crate::types::{Consistency, Error, Freshness, Kind, PartitionId, Result, lim
 
 /// Bytes that wait to be merged, of all partitions together.
 const WAITING: usize = 8 * 1024 * 1024;
-/// Bytes of a partition's first page: it may be all that is ever wanted.
+/// The smallest first page of a partition, in bytes.
 const FIRST_PAGE: usize = 8 * 1024;
 /// So much larger is each page than the one before.
 const GROWTH: usize = 4;
@@ -211,7 +211,8 @@ impl Scan {
             start: self.query.start.clone(),
             end: self.query.end.clone(),
             done: false,
-            bytes: FIRST_PAGE,
+            bytes: (limits::FIRST_PAGES_BYTES / usize::from(partitions))
+                .clamp(FIRST_PAGE, self.most),
             largest: self.most,
             waiting: VecDeque::new(),
             low: 0,

@@ -190,7 +190,9 @@ fn look_up_page(replica: &Arc<Replica>, scan: &message::Scan, how: Consistency) 
         return Ok(Lookup::Deferred);
     };
     let answer = move |found| Answer::Page(convert::pack(&page(found, count_only, how)));
-    Ok(match moment.page_cached(&span)? {
+    // The size of the answers bounds what a batch reads on this thread, except for counts.
+    let cached = if count_only { None } else { moment.page_cached(&span)? };
+    Ok(match cached {
         Some(found) => Lookup::Cached(answer(found)),
         None => Lookup::OnDisk(Box::new(move || moment.page(&span).map(answer).map(Some))),
     })

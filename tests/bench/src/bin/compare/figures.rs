@@ -76,7 +76,7 @@ impl fmt::Display for Figure {
         let [servers, client, disk] = self.spent();
         write!(
             to,
-            "{:<9}{:<11}{:<15}{:>8.0}/s, p50 {:.3} ms, p99 {:.3} ms, servers {servers:.1} us, client {client:.1} us, \
+            "{:<9}{:<16}{:<15}{:>8.0}/s, p50 {:.3} ms, p99 {:.3} ms, servers {servers:.1} us, client {client:.1} us, \
              disk {disk:.0} B",
             self.system.name(),
             self.workload.name,
