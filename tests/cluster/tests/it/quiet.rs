@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Stage, connect, eventually, partition_keys, processor};
+use cluster::{Cluster, Stage, connect, eventually, partition_keys};
 use kvcore::api::{CallOptions, Client};
 
 const PARTITIONS: u16 = 64;
@@ -14,23 +14,29 @@ fn put_all(client: &Client) -> Result<(), String> {
     puts.into_iter().try_for_each(|put| put.wait().map(drop)).map_err(|error| format!("{error:?}"))
 }
 
-/// The processor time that all nodes take in two seconds.
-fn takes(cluster: &Cluster) -> Duration {
-    let spent = || cluster.seats.iter().map(|seat| processor(seat.pid())).sum::<Duration>();
-    let before = spent();
-    std::thread::sleep(Duration::from_secs(2));
-    spent() - before
+/// The bytes that a process has written, to sockets too.
+fn bytes_written(pid: u32) -> u64 {
+    let counters = std::fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
+    counters.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap()
 }
 
-/// Waits until nothing happens in any group.
+/// The bytes that all nodes write in two seconds. Unlike CPU time, they do not depend on other load.
+fn traffic(cluster: &Cluster) -> u64 {
+    let total = || cluster.seats.iter().map(|seat| bytes_written(seat.pid())).sum::<u64>();
+    let before = total();
+    std::thread::sleep(Duration::from_secs(2));
+    total() - before
+}
+
+/// Waits until the groups have stopped their heartbeats.
 #[track_caller]
 fn wait_quiet(cluster: &Cluster, client: &Client) {
     put_all(client).unwrap();
-    // For a while all groups are as they were written to.
-    let awake = takes(cluster);
-    eventually(PATIENCE, "the nodes to be quiet", || match takes(cluster) {
-        quiet if quiet * 4 < awake => Ok(()),
-        still => Err(format!("{still:?} in 2 s, {awake:?} when all were awake")),
+    // A group stays active for 3 s after a write.
+    let active = traffic(cluster);
+    eventually(PATIENCE, "the groups to be quiescent", || match traffic(cluster) {
+        idle if idle * 4 < active => Ok(()),
+        now => Err(format!("{now} bytes in 2 s, {active} when all groups were active")),
     });
 }
 
