@@ -7,7 +7,7 @@ from . import _eventlet, _native
 
 _READ = 1  # gevent's event mask for a readable descriptor
 
-_exiting = False
+exiting = False
 
 
 class Waiters:
@@ -42,7 +42,7 @@ class Waiters:
                 self._watcher.stop()
 
     def _resume(self) -> None:
-        if _exiting or self.wakeups.inherited:
+        if exiting or self.wakeups.inherited:
             self._watcher.stop()
         else:
             self.wakeups.resume()
@@ -53,7 +53,7 @@ def current() -> Waiters | _eventlet.Waiters | None:
 
     A thread without a hub has no other greenlets to run, and a callback in the hub cannot switch.
     """
-    if _exiting:
+    if exiting:
         return None
     # gevent has no public way to find a hub without creating one.
     find_hub = getattr(sys.modules.get("gevent._hub_local"), "get_hub_if_exists", None)
@@ -78,5 +78,5 @@ def sleep(seconds: float) -> bool:
 
 def stop() -> None:
     """Leaves waiting greenlets suspended at exit, as gevent does. They would only report that their client closed."""
-    global _exiting
-    _exiting = _eventlet.exiting = True
+    global exiting
+    exiting = _eventlet.exiting = True

@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 import traceback
+import types
 from collections.abc import Callable
 
 from . import _gevent, _native
@@ -35,10 +36,20 @@ def _is_wanted(logger: logging.Logger, level: int, message: str) -> bool:
     return logger.isEnabledFor(level) and (always or logger.hasHandlers())
 
 
+def _wanted(taken: list[tuple[str, int, str]]) -> list[_Record]:
+    records = ((logging.getLogger(name), level, message) for name, level, message in taken)
+    return [record for record in records if _is_wanted(*record)]
+
+
 class _Forwarder:
     def __init__(self) -> None:
         # Released to wake the thread. An Event allocates a lock per wait, which later monkey patching would make green.
         self._wake = _thread.allocate_lock()
+        # Always held. Waiting for it sleeps the way the thread does, whatever is monkey patched later.
+        self._held = _thread.allocate_lock()
+        self._held.acquire()
+        self._is_greenlet = not isinstance(_thread.start_new_thread, types.BuiltinFunctionType)
+        self._delivering = False
         self._ended = False
         self._abandoned = False
         self._logger: logging.Logger | None = None
@@ -46,8 +57,7 @@ class _Forwarder:
 
     def run(self) -> None:
         while (taken := _native.take_logs(_debug_enabled())) is not None:
-            records = [(logging.getLogger(name), level, message) for name, level, message in taken]
-            if wanted := [record for record in records if _is_wanted(*record)]:
+            if wanted := _wanted(taken):
                 self._deliver_on_a_thread(wanted)
             if not taken:
                 self._wake.acquire(timeout=_POLL_SECONDS)
@@ -55,11 +65,13 @@ class _Forwarder:
 
     def _deliver_on_a_thread(self, records: list[_Record]) -> None:
         delivered = threading.Event()
+        self._delivering = True
         try:
             threading.Thread(target=self._deliver, args=(records, delivered), name="distkv-logs", daemon=True).start()
         except RuntimeError:  # no thread can start during interpreter shutdown
             self._deliver(records, delivered)
         delivered.wait()
+        self._delivering = False
 
     def _deliver(self, records: list[_Record], delivered: threading.Event) -> None:
         for self._logger, level, message in records:
@@ -75,13 +87,18 @@ class _Forwarder:
 
     def flush(self, still_needed: Callable[[], bool]) -> bool:
         """Waits, with a deadline, for the thread to deliver the queued records and end. Returns whether it has."""
+        if _gevent.exiting and self._is_greenlet and not self._delivering:
+            # Waiting would also run the program's other greenlets, whose clients are closed by now.
+            while taken := _native.take_logs(_debug_enabled()):
+                self._deliver(_wanted(taken), threading.Event())
+            return True
         deadline = time.monotonic() + _FLUSH_SECONDS
         while still_needed():
             with contextlib.suppress(RuntimeError):  # it is already released
                 self._wake.release()
-            # Without monkey patching, `time.sleep` would block other greenlets.
+            # Without monkey patching, waiting for the lock would block other greenlets.
             if not _gevent.sleep(0.002):
-                time.sleep(0.001)
+                self._held.acquire(timeout=0.001)
             if self._ended:
                 return True
             if time.monotonic() > deadline:

@@ -47,7 +47,9 @@ if (child := os.fork()) == 0:
     os._exit(0)
 assert os.waitpid(child, 0)[1] == 0
 eventlet.spawn(next, db.watch("still waiting at exit"))
+eventlet.sleep(0)
 print(db.increment("n"))
+eventlet.spawn(db.get, "never started")
 """
 
 
