@@ -393,7 +393,7 @@ impl Client {
                 Ok(executed)
             }
             Ok(_) => Err(unexpected()),
-            Err(error) => Err(self.way.failed(partition, error)),
+            Err(error) => Err(self.way.failed(partition, level::advise_upgrade(error))),
         })
     }
 }

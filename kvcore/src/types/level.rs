@@ -59,6 +59,17 @@ pub(crate) fn is_too_low(error: &Error) -> bool {
     error.kind() == Kind::Unsupported && error.message().contains("needs feature level")
 }
 
+/// Adds the remedy to the first release's refusal of an unknown operation.
+pub(crate) fn advise_upgrade(error: Error) -> Error {
+    if error.kind() != Kind::Unsupported || !error.message().contains("is not known here") {
+        return error;
+    }
+    Error::new(
+        Kind::Unsupported,
+        "the node's version does not support the operation; upgrade all nodes",
+    )
+}
+
 /// A level read from disk or received from a peer.
 ///
 /// # Errors
