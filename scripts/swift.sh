@@ -72,6 +72,9 @@ make_root() {
     rm "$root.log"
 }
 
+# SwiftPM's cached build plan misses source files that were added to a path dependency.
+[ "${1:-} ${2:-}" != 'swift build' ] || set -- "$@" --disable-build-manifest-caching
+
 if has_swift; then
     [ "$#" -eq 0 ] || exec "$@"
     exit 0
