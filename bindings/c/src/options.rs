@@ -2,6 +2,7 @@
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
 use std::ffi::c_char;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use kvcore::api::{
@@ -17,7 +18,8 @@ use crate::{bytes, guard, handles};
 /// settings that do not apply to it, except that a write rejects a TTL, lease or fence that it cannot apply.
 #[derive(Default)]
 pub struct distkv_options {
-    pub(crate) settings: Settings,
+    /// Large, and unused by most calls. The C++ wrapper creates options for each call.
+    pub(crate) settings: LazyLock<Box<Settings>>,
     tuning: Retune,
     pub(crate) rescale: Rescale,
     pub(crate) by_partition: bool,
@@ -48,7 +50,7 @@ impl distkv_options {
     /// What a client is connected with.
     pub(crate) fn for_client(options: *const distkv_options) -> Settings {
         handles::look_if_any(options, |options| {
-            options.map_or_else(Settings::default, |options| options.settings.clone())
+            options.map_or_else(Settings::default, |options| Settings::clone(&options.settings))
         })
     }
 
