@@ -23,8 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// How a read is done, by the toss of a die.
 pub type Mode = fn(&mut SmallRng) -> (Consistency, Prefer);
 
-/// Bytes of a large value: more than the first page of a scan has.
-const LARGE: usize = 9 * 1024;
+/// Bytes of a large value: more than the first page of a scan takes from each of four partitions.
+const LARGE: usize = 17 * 1024;
 
 /// A few keys of each partition that nobody else uses.
 pub struct Keys {

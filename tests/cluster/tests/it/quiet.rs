@@ -6,7 +6,7 @@ use cluster::{Cluster, Stage, connect, eventually, partition_keys};
 use kvcore::api::{CallOptions, Client};
 
 const PARTITIONS: u16 = 64;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn put_all(client: &Client) -> Result<(), String> {
     let put = |key: String| client.put(key.into(), "x".into(), CallOptions::default());
@@ -34,7 +34,7 @@ fn wait_quiet(cluster: &Cluster, client: &Client) {
     put_all(client).unwrap();
     // A group stays active for 3 s after a write.
     let active = traffic(cluster);
-    eventually(PATIENCE, "the groups to be quiescent", || match traffic(cluster) {
+    eventually(TIMEOUT, "the groups to be quiescent", || match traffic(cluster) {
         idle if idle * 4 < active => Ok(()),
         now => Err(format!("{now} bytes in 2 s, {active} when all groups were active")),
     });
@@ -45,7 +45,7 @@ fn wait_quiet(cluster: &Cluster, client: &Client) {
 fn nodes_without_work_take_little_and_still_answer() {
     let stage = Stage::new();
     let cluster = Cluster::of(&stage, 3, &["--partitions=64"]);
-    cluster.wait_even(PATIENCE);
+    cluster.wait_even(TIMEOUT);
     let client = connect(&cluster.endpoints()).unwrap();
     wait_quiet(&cluster, &client);
     for key in partition_keys(PARTITIONS) {
@@ -59,14 +59,14 @@ fn nodes_without_work_take_little_and_still_answer() {
 fn a_leader_that_dies_while_nobody_asks_it_for_anything_is_replaced() {
     let stage = Stage::new();
     let mut cluster = Cluster::of(&stage, 3, &["--partitions=64"]);
-    cluster.wait_even(PATIENCE);
+    cluster.wait_even(TIMEOUT);
     let client = connect(&cluster.endpoints()).unwrap();
     for victim in 0..3 {
         wait_quiet(&cluster, &client);
         cluster.seats[victim].kill();
-        eventually(PATIENCE, "writes to all partitions", || put_all(&client));
+        eventually(TIMEOUT, "writes to all partitions", || put_all(&client));
         cluster.seats[victim].start();
         cluster.wait_settled();
-        cluster.wait_even(PATIENCE);
+        cluster.wait_even(TIMEOUT);
     }
 }
