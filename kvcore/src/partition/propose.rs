@@ -1,7 +1,7 @@
 //! Batches waiting commands into log entries.
 //!
-//! There is no batching timer: the next entry accumulates while one is in flight, so entries grow
-//! with load. Most of the cost of an entry is independent of its contents.
+//! The next entry accumulates while one is in flight, so entries grow with load. Most of the cost
+//! of an entry is independent of its contents. On a slow network, a `Pacer` releases it earlier.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -19,6 +19,7 @@ use super::elapsed::{Stamp, Stamper};
 use super::entry::Entry;
 use super::log_time::Calendar;
 use crate::raft::{Group, Reply};
+use crate::rpc::Pacer;
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{Budget, Command, Error, Kind, Outcome, Result, Room};
 
@@ -183,8 +184,15 @@ async fn run(
     mut pauses: mpsc::Receiver<Pause>,
 ) {
     let (mut under_way, mut stranded) = (FuturesUnordered::new(), FuturesUnordered::new());
-    let mut window = 1;
+    let (mut window, pacer) = (1, Pacer::default());
     loop {
+        let has_room = under_way.len() < window;
+        let next = async {
+            if !has_room {
+                pacer.ready().await;
+            }
+            waiting.recv().await
+        };
         tokio::select! {
             Some(entry) = under_way.next(), if !under_way.is_empty() => stranded.extend(entry),
             Some(()) = stranded.next(), if !stranded.is_empty() => {}
@@ -199,14 +207,16 @@ async fn run(
                 };
                 drop(tokio::time::timeout_at(until, paused.boxed()).await);
             }
-            first = waiting.recv(), if under_way.len() < window && stranded.len() < STRANDED => {
+            first = next, if stranded.len() < STRANDED => {
                 let Some(first) = first else { break };
                 let gathered = gather(&first, &mut waiting);
                 window = if gathered.full() { WINDOW } else { 1 };
                 if !gathered.commands.is_empty() {
                     let level = level.load(Ordering::Relaxed);
                     let stamp = gathered.timed.then(|| stamper.stamp(group.leads_in().unwrap_or(0)));
-                    let entry = propose(group.clone(), level, calendar.now_ms(), stamp, gathered).boxed();
+                    let entry = propose(group.clone(), level, calendar.now_ms(), stamp, gathered);
+                    let in_flight = pacer.begin();
+                    let entry = entry.map(move |()| drop(in_flight)).boxed();
                     let leader = group.clone();
                     under_way.push(settle(group.lease(), move || leader.has_lease(), entry));
                 }

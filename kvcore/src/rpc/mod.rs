@@ -34,6 +34,7 @@
 //! - `handler` is the interface for requests over links, and `gateway` ([`Front`]) that for public
 //!   RPCs.
 //! - [`message`] and [`convert`] define the wire format, and `operation` describes each request.
+//! - `pacer` decides whether batches are pipelined.
 //! - `fuzzing` exposes the parsers to fuzz tests.
 
 pub mod convert;
@@ -46,6 +47,7 @@ mod http;
 mod link;
 pub mod message;
 pub(crate) mod operation;
+mod pacer;
 mod pool;
 mod security;
 
@@ -53,6 +55,7 @@ pub use gateway::{Call, CoordinationFront, Front, QueuesFront, Reply};
 pub use handler::{Answer, Caller, Handler, Origin};
 pub use http::Monitored;
 pub use link::handshake::{Identity, Probed};
+pub(crate) use pacer::Pacer;
 pub use pool::Pool;
 pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
 pub use pool::peer::Peer;

@@ -2,7 +2,8 @@
 //!
 //! A request costs the client and the replicas about the same whatever it carries. Puts that arrive
 //! while one is in flight are therefore sent together in the next. A lone put is sent immediately.
-//! The wait is bounded, so a stalled request does not block later puts.
+//! The wait is bounded, so a stalled request does not block later puts. On a slow network,
+//! a `Pacer` spaces the requests instead.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -18,6 +19,7 @@ use super::send_window::Convoys;
 use super::waiter::{Answer, Sending, Waiter};
 use crate::client::operations::{Client, unexpected};
 use crate::client::retry::{LONGEST, WhenBlocked};
+use crate::rpc::Pacer;
 use crate::types::{Change, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
 
 /// The most that a batch takes: puts, and bytes of them.
@@ -26,7 +28,7 @@ const BYTES: usize = 64 * 1024;
 /// What takes more bytes goes by itself: it is worth a call, and others need not wait for it.
 const LARGE: usize = 4 * 1024;
 /// How long a batch waits at most for the one before it, and how far the deadlines of its puts lie apart.
-const PATIENCE: Duration = Duration::from_millis(100);
+const MAX_WAIT: Duration = Duration::from_millis(100);
 
 /// The puts of a client that wait to be sent. Cheap to clone.
 #[derive(Clone, Default)]
@@ -55,13 +57,18 @@ impl Batcher {
 struct Queue {
     /// Whoever has it is under way.
     turn: Arc<Semaphore>,
+    pacer: Pacer,
     /// The batch that takes further puts, if it has not gone, with the task that sends it.
     gathering: (Weak<Batch>, Weak<Sending>),
 }
 
 impl Default for Queue {
     fn default() -> Queue {
-        Queue { turn: Arc::new(Semaphore::new(1)), gathering: (Weak::new(), Weak::new()) }
+        Queue {
+            turn: Arc::new(Semaphore::new(1)),
+            pacer: Pacer::default(),
+            gathering: (Weak::new(), Weak::new()),
+        }
     }
 }
 
@@ -147,12 +154,12 @@ impl Gathered {
         Gathered { puts: vec![put], bytes, deadlines: (deadline, deadline), gone: false }
     }
 
-    /// `patience` is how long the put may wait.
-    fn fit(&self, put: &Waiting, patience: Duration) -> Fit {
+    /// `max_wait` is how long the put may wait.
+    fn fit(&self, put: &Waiting, max_wait: Duration) -> Fit {
         let (first, deadline) = (self.deadlines.0, put.deadline);
         match () {
             () if self.gone => Fit::Later,
-            () if first.max(deadline) - first.min(deadline) > patience => Fit::No,
+            () if first.max(deadline) - first.min(deadline) > max_wait => Fit::No,
             () if self.puts.len() >= PUTS || self.bytes + put.bytes() > BYTES => Fit::Later,
             () => Fit::Yes,
         }
@@ -183,7 +190,7 @@ impl Client {
         let (tell, answer) = oneshot::channel();
         let deadline = Instant::now() + timeout.min(LONGEST);
         let put = Waiting { key, value, deadline, answer: Some(Answer::Task(tell)), _room: room };
-        match self.join(partition, put, PATIENCE.min(timeout / 4)) {
+        match self.join(partition, put, MAX_WAIT.min(timeout / 4)) {
             Ok(_sending) => answer.await.unwrap_or_else(|_| Err(unexpected())),
             // Apart, so that the others are small.
             Err(put) => Box::pin(self.settle(Some(partition), put.alone(), timeout)).await,
@@ -202,7 +209,7 @@ impl Client {
         let deadline = Instant::now() + timeout.min(LONGEST);
         let answer = Some(Answer::Waiter(waiter));
         let put = Waiting { key, value, deadline, answer, _room: room };
-        self.join(partition, put, PATIENCE.min(timeout / 4)).unwrap_or_else(|put| {
+        self.join(partition, put, MAX_WAIT.min(timeout / 4)).unwrap_or_else(|put| {
             let client = self.clone();
             Sending::spawn(Box::pin(async move {
                 client.batcher.unless_closed(client.send_alone(partition, *put)).await;
@@ -215,14 +222,14 @@ impl Client {
         &self,
         partition: PartitionId,
         put: Waiting,
-        patience: Duration,
+        max_wait: Duration,
     ) -> std::result::Result<Arc<Sending>, Box<Waiting>> {
         let mut queues = self.batcher.queues.lock();
         let queue = queues.entry(partition).or_default();
         let (batch, sending) = &queue.gathering;
         if let (Some(batch), Some(sending)) = (batch.upgrade(), sending.upgrade()) {
             let mut gathered = batch.gathered.lock();
-            match gathered.fit(&put, patience) {
+            match gathered.fit(&put, max_wait) {
                 Fit::Yes => {
                     gathered.add(put);
                     drop(gathered);
@@ -237,8 +244,9 @@ impl Client {
         let gathered = Mutex::new(Gathered::new(put));
         let batch = Arc::new(Batch { gathered, full: Notify::new() });
         let (client, turn, puts) = (self.clone(), queue.turn.clone(), batch.clone());
+        let pacer = queue.pacer.clone();
         let sending = Sending::spawn(Box::pin(async move {
-            client.batcher.unless_closed(client.send(partition, turn, puts, patience)).await;
+            client.batcher.unless_closed(client.send(partition, turn, pacer, puts, max_wait)).await;
         }));
         queue.gathering = (Arc::downgrade(&batch), Arc::downgrade(&sending));
         drop(queues);
@@ -251,19 +259,27 @@ impl Client {
         &self,
         partition: PartitionId,
         turn: Arc<Semaphore>,
+        pacer: Pacer,
         batch: Arc<Batch>,
-        patience: Duration,
+        max_wait: Duration,
     ) {
         let turn = async {
+            if let Some(at) = pacer.next_send() {
+                if at > Instant::now() {
+                    tokio::time::sleep_until(at).await;
+                }
+                // It stays out of the send window, where it would delay batches to nearer leaders.
+                return (turn.try_acquire().ok(), None);
+            }
             let turn = turn.acquire().await.ok();
-            (turn, self.batcher.convoys.leave().await)
+            (turn, Some(self.batcher.convoys.leave().await))
         };
         // Held until all have been told.
         let _turn = tokio::select! {
             biased;
             turn = turn => Some(turn),
             () = batch.full.notified() => None,
-            () = tokio::time::sleep(patience) => None,
+            () = tokio::time::sleep(max_wait) => None,
         };
         let (mut puts, deadline) = {
             let mut gathered = batch.gathered.lock();
@@ -271,6 +287,7 @@ impl Client {
             (std::mem::take(&mut gathered.puts), gathered.deadlines.1)
         };
         puts.retain(|put| !put.given_up());
+        let _in_flight = (!puts.is_empty()).then(|| pacer.begin());
         if puts.len() > 1 {
             puts = self.send_together(partition, puts, deadline).await;
         }

@@ -174,7 +174,7 @@ async fn a_call_that_hangs_holds_up_nobody_for_long() {
     let begun = Instant::now();
     let _waits = setup.put("b").await;
     assert_eq!(setup.asked.recv().await.unwrap(), ["b"]);
-    assert!(begun.elapsed() < 2 * PATIENCE);
+    assert!(begun.elapsed() < 2 * MAX_WAIT);
 }
 
 #[tokio::test]
@@ -243,4 +243,22 @@ async fn who_waits_without_a_task_is_told_as_well() {
         assert_eq!(heard.recv().await.unwrap().unwrap_err().kind(), Kind::Cancelled);
     }
     assert_eq!(setup.client.in_flight.used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_to_a_distant_node_are_pipelined() {
+    let mut setup = Setup::new(9);
+    for _ in 0..4 {
+        let put = setup.put("measured").await;
+        setup.asked.recv().await.unwrap();
+        tokio::time::advance(Duration::from_millis(40)).await;
+        setup.answers.add_permits(1);
+        put.await.unwrap();
+    }
+    let (begun, _unanswered) = (Instant::now(), setup.put("a").await);
+    assert_eq!(setup.asked.recv().await.unwrap(), ["a"]);
+    assert_eq!(begun.elapsed(), Duration::ZERO);
+    let _next = (setup.put("b").await, setup.put("c").await);
+    assert_eq!(setup.asked.recv().await.unwrap(), ["b", "c"]);
+    assert_eq!(begun.elapsed(), Duration::from_millis(5));
 }

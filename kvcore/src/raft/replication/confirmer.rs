@@ -1,4 +1,4 @@
-//! Sends the leadership confirmations of all of a node's groups, with one `Confirm` in flight per peer.
+//! Sends the leadership confirmations of all of a node's groups, with one `Confirm` in flight per nearby peer.
 //!
 //! A read joins the queue of each peer that it needs, so it uses only requests sent after it arrived. It completes on its
 //! own group's majority. If enough peers have answered quickly of late, only those are asked at first, and the others
@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::rpc::Pool;
 use crate::rpc::message::{Confirm, Confirmed, LeaderTerm};
+use crate::rpc::{Pacer, Pool};
 use crate::types::{Kind, NodeId, Result};
 
 /// Reads that may wait for one peer. Further ones do without it.
@@ -44,7 +44,8 @@ struct Queue {
     /// Whether a task sends for this queue. It ends when the queue is empty.
     sending: bool,
     unsupported_until: Option<Instant>,
-    /// When the request in flight was sent.
+    pacer: Pacer,
+    /// When the last request was sent, if none has ended since.
     sent: Option<Instant>,
     /// When the last request ended, and how long it took. A failure or refusal counts as endless.
     measured: Option<(Instant, Duration)>,
@@ -121,7 +122,7 @@ impl Confirmer {
     fn ask(&self, voters: &[Voter], quorum: &Arc<Mutex<Quorum>>) {
         for &(node, leader) in voters {
             if self.enqueue(node, Read { leader, quorum: quorum.clone() }) {
-                tokio::spawn(self.clone().send(node));
+                self.spawn_sender(node);
             }
         }
     }
@@ -138,7 +139,12 @@ impl Confirmer {
         !std::mem::replace(&mut queue.sending, true)
     }
 
+    fn spawn_sender(&self, node: NodeId) {
+        tokio::spawn(self.clone().send(node));
+    }
+
     async fn send(self, node: NodeId) {
+        let pacer = self.0.peers.lock().entry(node).or_default().pacer.clone();
         loop {
             // Lets the other reads of the same packet join.
             tokio::task::yield_now().await;
@@ -147,16 +153,30 @@ impl Confirmer {
             if reads.is_empty() {
                 continue;
             }
-            let sent = Instant::now();
-            self.0.peers.lock().entry(node).or_default().sent = Some(sent);
-            let all_confirmed = self.exchange(node, reads).await;
-            let (mut peers, now) = (self.0.peers.lock(), Instant::now());
-            let queue = peers.entry(node).or_default();
-            let took = if matches!(all_confirmed, Ok(true)) { now - sent } else { Duration::MAX };
-            (queue.sent, queue.measured) = (None, Some((now, took)));
-            if all_confirmed.is_err_and(|error| error.kind() == Kind::Unsupported) {
-                queue.unsupported_until = Some(now + UNSUPPORTED);
+            let _in_flight = pacer.begin();
+            let mut exchange = std::pin::pin!(self.timed_exchange(node, reads));
+            tokio::select! {
+                biased;
+                () = &mut exchange => {}
+                () = pacer.ready() => {
+                    // Another task takes over the queue, and this one ends with its request.
+                    self.spawn_sender(node);
+                    return exchange.await;
+                }
             }
+        }
+    }
+
+    async fn timed_exchange(&self, node: NodeId, reads: Vec<Read>) {
+        let sent = Instant::now();
+        self.0.peers.lock().entry(node).or_default().sent = Some(sent);
+        let all_confirmed = self.exchange(node, reads).await;
+        let (mut peers, now) = (self.0.peers.lock(), Instant::now());
+        let queue = peers.entry(node).or_default();
+        let took = if matches!(all_confirmed, Ok(true)) { now - sent } else { Duration::MAX };
+        (queue.sent, queue.measured) = (None, Some((now, took)));
+        if all_confirmed.is_err_and(|error| error.kind() == Kind::Unsupported) {
+            queue.unsupported_until = Some(now + UNSUPPORTED);
         }
     }
 
