@@ -2,8 +2,9 @@
 //!
 //! The failure is detected once, on the node's link, instead of by each group: the link is lost, or
 //! stays open but silent, as that of a frozen process does. In each group the first reachable
-//! successor campaigns as soon as the old leader's lease expires. A single candidate avoids split
-//! votes; Raft's election timers remain as the fallback. A node that lost only its own link cannot
+//! successor campaigns as soon as the old leader's lease expires. It may lack entries, so the others
+//! follow, one heartbeat interval apart. One candidate at a time avoids split votes; Raft's
+//! election timers remain as the fallback. A node that lost only its own link cannot
 //! disrupt the group: the others still hear from the leader and reject its pre-vote (Ongaro's
 //! thesis, section 9.6).
 
@@ -64,7 +65,10 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
         }
         for replica in host.replicas() {
             let group = replica.group();
-            if leader(cluster, group).as_ref().is_some_and(expired) && first(cluster, &replica) {
+            let failed = leader(cluster, group).filter(expired).as_ref().and_then(fails_at);
+            let due = failed
+                .and_then(|at| Some(at + cluster.timers.heartbeat * rank(cluster, &replica)?));
+            if due.is_some_and(|at| at <= Instant::now()) {
                 orphaned.push(group.clone());
             }
         }
@@ -101,12 +105,13 @@ fn first_of_members(cluster: &ClusterView, leader: NodeId) -> bool {
         .is_some_and(|heir| heir.node == cluster.node)
 }
 
-/// Whether the replica is the first heir of those that can be reached.
-fn first(cluster: &ClusterView, replica: &Replica) -> bool {
+/// How many reachable voters campaign before this replica. `None` if it is no voter.
+fn rank(cluster: &ClusterView, replica: &Replica) -> Option<u32> {
     let (state, reachable) = (cluster.state(), cluster.reachable());
-    let Some(assignment) = state.table.assignment(replica.partition()) else { return false };
+    let assignment = state.table.assignment(replica.partition())?;
     let lives = |heir: &ReplicaId| {
         assignment.replicas.iter().any(|one| one.id == *heir && reachable.contains(&one.node))
     };
-    replica.group().heirs().into_iter().find(lives) == Some(replica.id())
+    let mut candidates = replica.group().heirs().into_iter().filter(lives);
+    candidates.position(|it| it == replica.id())?.try_into().ok()
 }

@@ -53,3 +53,20 @@ async fn no_follower_is_spare_while_the_first_one_lacks_anything() {
     all_equal(&sites).await;
     close(sites).await;
 }
+
+#[tokio::test]
+async fn nothing_is_deferred_to_a_follower_that_is_faster_than_the_preferred_one() {
+    let sites = three().await;
+    propose(&sites, "before").await;
+    all_equal(&sites).await;
+    let [leader, first, spare] = roles(&sites);
+    let progress = leader.group().progress.clone();
+    eventually("the first has all", || progress.is_spare(spare.replica.0)).await;
+    (0..8).for_each(|_| progress.note_latency(first.replica.0, Duration::from_secs(60)));
+    assert!(!progress.is_spare(spare.replica.0));
+    for number in 0..8 {
+        propose(&sites, &format!("payload {number}")).await;
+    }
+    eventually("new samples replace the slow ones", || progress.is_spare(spare.replica.0)).await;
+    close(sites).await;
+}

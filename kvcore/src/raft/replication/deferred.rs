@@ -10,6 +10,7 @@
 //!
 //! - a write was not confirmed within [`DOUBT`], so the leader's disk or a preferred follower is
 //!   slow or down. Nothing is deferred while one of them lacks a committed entry;
+//! - it answers much faster than a preferred follower;
 //! - the follower is far behind;
 //! - it must catch up to serve a read or to become leader;
 //! - membership is changing, or it is still a learner.

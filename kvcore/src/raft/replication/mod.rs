@@ -2,7 +2,7 @@
 //!
 //! - `network` sends RPCs and `inbox` receives them.
 //! - `responses` reports append results to openraft; `progress` tracks replication progress.
-//! - `deferred` and `piggyback` reduce the number of appends.
+//! - `deferred` and `piggyback` reduce the number of appends. `latency` finds slow followers.
 //! - `confirmer` batches leadership confirmations by peer.
 //! - `quiescence` stops heartbeats in idle groups.
 //!
@@ -11,6 +11,7 @@
 pub(super) mod confirmer;
 pub(super) mod deferred;
 pub(super) mod inbox;
+mod latency;
 pub(super) mod network;
 pub(super) mod piggyback;
 pub(super) mod progress;

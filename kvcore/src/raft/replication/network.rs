@@ -158,6 +158,7 @@ impl Target {
             Err(error) => return Box::pin(std::future::ready(Err(failed(&error)))),
         };
         let (lease, to, sent) = (self.lease.clone(), self.to, Instant::now());
+        let measured = (!entries.is_empty()).then(|| self.progress.clone());
         // The call is queued here, in order; only its answer is awaited later.
         let answer = self.peer.call(
             request::Body::Append(message::Append {
@@ -188,6 +189,9 @@ impl Target {
                     log_id: position_from_wire(conflict),
                     hint: None,
                 }));
+            }
+            if let Some(progress) = measured {
+                progress.note_latency(to, sent.elapsed());
             }
             let matched = appended.matched.as_ref().map(position_from_wire);
             Ok(Ok(matched.or(last)))

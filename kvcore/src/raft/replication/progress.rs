@@ -7,9 +7,11 @@ use std::time::Duration;
 use openraft::RaftMetrics;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::deferred::after;
+use super::latency::Latencies;
 use crate::raft::snapshot::Pins;
 use crate::raft::types::Consensus;
 use crate::types::config::Timers;
@@ -37,6 +39,7 @@ struct Known {
     common: AtomicU64,
     /// Up to where somebody waits for a follower to hear that the log is committed.
     wanted: watch::Sender<u64>,
+    latencies: Mutex<Latencies>,
 }
 
 impl Progress {
@@ -112,8 +115,13 @@ impl Progress {
         metrics.and_then(|metrics| metrics.cluster_committed).map_or(0, |at| at.index)
     }
 
-    /// Whether no write waits for that follower: the leader here and those that it asks first make a majority, and have all
-    /// that is committed on their disks.
+    /// Records how long a follower took to acknowledge entries.
+    pub(crate) fn note_latency(&self, follower: u64, latency: Duration) {
+        self.0.latencies.lock().note(follower, latency);
+    }
+
+    /// Whether replication to a follower may be deferred: the leader and its preferred followers are a quorum without it and
+    /// have synced all committed entries, and none of those followers is slower than this one.
     pub(crate) fn is_spare(&self, replica: u64) -> bool {
         let Some(metrics) = self.0.metrics.get() else { return false };
         let metrics = metrics.borrow_watched();
@@ -127,9 +135,12 @@ impl Progress {
             matched.map(|at| at.index) >= metrics.cluster_committed.map(|at| at.index)
         };
         let mut first = after(metrics.id, voters).take(voters.len() / 2);
+        let latencies = self.0.latencies.lock();
         voters.contains(&replica)
             && has_all(metrics.id)
-            && first.all(|voter| voter != replica && has_all(voter))
+            && first.all(|voter| {
+                voter != replica && has_all(voter) && !latencies.is_slower(voter, replica)
+            })
     }
 
     /// Has all followers hear without delay that the log is committed up to there, once it is.
