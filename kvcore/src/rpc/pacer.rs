@@ -83,8 +83,8 @@ impl Drop for InFlight {
             Some((start, least)) if now < start + PERIOD => {
                 (state.minimum, (start, least.min(latency)))
             }
-            Some((_, least)) => (least, (now, latency)),
-            None => (latency, (now, latency)),
+            Some((start, least)) if now < start + 2 * PERIOD => (least, (now, latency)),
+            _ => (latency, (now, latency)),
         };
         (state.minimum, state.period) = (earlier.min(latency), Some(period));
     }
