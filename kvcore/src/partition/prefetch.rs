@@ -19,6 +19,8 @@ use crate::types::{Change, GroupId, Mutation, Result, Revision};
 
 /// Into how many parts the misses are split at most.
 const PARTS: usize = 32;
+/// From this many keys on, an expiry skips the cache lookups, which mostly miss, and reads in parts of at least this size.
+const BULK_KEYS: usize = 64;
 
 /// What apply needs to know about a key.
 #[derive(Clone, Copy)]
@@ -49,6 +51,8 @@ pub(super) struct Needed<'a> {
     checked: Vec<&'a [u8]>,
     /// Those whose expiry may change as well.
     expiring: Vec<&'a [u8]>,
+    /// Whether there is an expiry of many keys.
+    bulk: bool,
 }
 
 impl<'a> Needed<'a> {
@@ -61,7 +65,7 @@ impl<'a> Needed<'a> {
     }
 
     fn add(&mut self, mutation: Mutation<&'a [u8]>) {
-        let Needed { checked, expiring } = self;
+        let Needed { checked, expiring, bulk } = self;
         match mutation {
             Mutation::Put { if_revision: None, .. } | Mutation::Complete { .. } => {}
             Mutation::Put { key, .. } | Mutation::Increment { key, .. } => checked.push(key),
@@ -71,7 +75,10 @@ impl<'a> Needed<'a> {
                 | Coordination::SetTtl { key, .. }
                 | Coordination::Increment { key, .. },
             ) => expiring.push(key),
-            Mutation::Coordinate(Coordination::Expire { keys, .. }) => expiring.extend(keys),
+            Mutation::Coordinate(Coordination::Expire { keys, .. }) => {
+                *bulk |= keys.len() >= BULK_KEYS;
+                expiring.extend(keys);
+            }
             Mutation::Coordinate(_) => {}
             Mutation::Batch { changes } => expiring.extend(changes.into_iter().filter_map(deleted)),
             Mutation::Commit { part, .. } | Mutation::Prepare { part, .. } => {
@@ -97,7 +104,7 @@ impl<'a> Needed<'a> {
         group: GroupId,
     ) -> Result<HashMap<Vec<u8>, Stored>> {
         let keys = self.checked.iter().chain(&self.expiring).map(|key| keys::data(group, key));
-        read(engine, readers, Family::Data, keys.collect(), Stored::of).await
+        read(engine, readers, Family::Data, keys.collect(), self.bulk, Stored::of).await
     }
 
     /// The expiry records, by engine key.
@@ -108,7 +115,8 @@ impl<'a> Needed<'a> {
         group: GroupId,
     ) -> Result<HashMap<Vec<u8>, Record>> {
         let keys = self.expiring.iter().map(|key| keys::expiry(group, key));
-        read(engine, readers, Family::Meta, keys.collect(), records::decode_or_default).await
+        read(engine, readers, Family::Meta, keys.collect(), self.bulk, records::decode_or_default)
+            .await
     }
 }
 
@@ -117,18 +125,21 @@ async fn read<T: Send + 'static>(
     readers: &Readers,
     family: Family,
     keys: Vec<Vec<u8>>,
+    bulk: bool,
     parse: fn(Option<Bytes>) -> Result<T>,
 ) -> Result<HashMap<Vec<u8>, T>> {
-    let (mut found, mut misses) = (HashMap::new(), Vec::new());
+    let (mut found, mut misses) = (HashMap::with_capacity(keys.len()), Vec::new());
     for key in keys {
-        match engine.get_cached(family, &key)? {
+        let cached = if bulk { None } else { engine.get_cached(family, &key)? };
+        match cached {
             Some(stored) => drop(found.insert(key, parse(stored)?)),
             None => misses.push(key),
         }
     }
     // Neighbours share blocks.
     misses.sort_unstable();
-    let parts = misses.chunks(misses.len().div_ceil(PARTS).max(1)).map(|part| {
+    let size = misses.len().div_ceil(PARTS).max(if bulk { BULK_KEYS } else { 1 });
+    let parts = misses.chunks(size).map(|part| {
         let (engine, part) = (engine.clone(), part.to_vec());
         readers.read(move || part.iter().map(|key| parse(engine.get(family, key)?)).collect())
     });

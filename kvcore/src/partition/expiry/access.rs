@@ -24,6 +24,8 @@ use crate::types::{Bug, Consistency, Result, planted};
 /// The longest that expiry delays an operation, and the longest that it waits for a transaction's lock.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const LOCK_WAIT: Duration = Duration::from_millis(250);
+/// Keys per command. These are outside the node's limit, and other writes wait behind each.
+const COMMAND_KEYS: usize = 2 * KEYS;
 /// Up to so many records are looked up in memory before another thread is asked.
 const INLINE_KEYS: usize = 16;
 
@@ -192,7 +194,7 @@ impl Replica {
         }
         let logged = async {
             let _permit = self.sweeper.on_access.acquire().await;
-            for keys in due.chunks((KEY_BYTES / longest.max(1)).clamp(1, MOST_KEYS)) {
+            for keys in due.chunks((KEY_BYTES / longest.max(1)).clamp(1, COMMAND_KEYS)) {
                 // New transactions on these keys wait here too, so the locks drain.
                 let locked = || self.locks.blocks(keys.iter().map(|key| Access::Write(key)));
                 self.locks.wait(Instant::now() + LOCK_WAIT, || (!locked()).then_some(())).await;

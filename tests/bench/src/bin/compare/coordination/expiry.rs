@@ -11,7 +11,7 @@ use bytes::Bytes;
 use cluster::{Stage, patient};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use kvcore::api::{CallOptions, Change, Client, ClientOptions, Expiry};
+use kvcore::api::{CallOptions, Change, Client, ClientOptions, Consistency, Expiry};
 use serde_json::{Value, json};
 use tokio::time::{sleep, sleep_until};
 
@@ -136,8 +136,10 @@ async fn wait_until_gone(client: &Client, keys: u64) {
     let spread = (0..keys).step_by((keys as usize).div_ceil(SAMPLE).max(1));
     let sample: Vec<_> =
         (0..keys).rev().take(SAMPLE).chain(spread).map(|nth| key(PREFIX, nth)).collect();
+    // Any other read would delete the keys that it asks for.
+    let stale = CallOptions { consistency: Consistency::Stale, ..CallOptions::default() };
     loop {
-        let found = client.get_many(sample.clone(), CallOptions::default()).await;
+        let found = client.get_many(sample.clone(), stale.clone()).await;
         let absent = found.is_ok_and(|found| found.iter().all(|entry| matches!(entry, Ok(None))));
         if absent && count(client).await == 0 {
             return;
