@@ -26,11 +26,16 @@ pub struct Direct {
     client: Client,
 }
 
+/// The real clocks and randomness.
+pub fn system_seam() -> Seam {
+    Seam { clock: Arc::new(System(Instant::now())), entropy: Arc::new(Random) }
+}
+
 impl Direct {
     /// To the node at that address, which is dialled with the first question.
     pub fn to(address: &str) -> Direct {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let seam = Seam { clock: Arc::new(System(Instant::now())), entropy: Arc::new(Random) };
+        let seam = system_seam();
         let limits = Limits::default();
         let tls = runtime.block_on(Certificates::load(&credentials(address).tls, None)).unwrap();
         let (inside, security) = (runtime.enter(), Security { tls, ..Security::default() });

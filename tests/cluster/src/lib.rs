@@ -45,7 +45,7 @@ pub use checks::recorder::{End, Keys, Mode, Progress, record};
 pub use cli::{Lines, Ran, Running, distkv, distkv_with};
 pub use client::{connect, partition_keys, patient};
 pub use cluster::Cluster;
-pub use direct::Direct;
+pub use direct::{Direct, system_seam};
 pub use environment::{Stage, unused_address};
 pub use faults::clock::Calendar;
 pub use faults::network::Network;

@@ -114,7 +114,8 @@ impl Seat {
         self
     }
 
-    fn listens(&self) -> &str {
+    /// The address that it binds.
+    pub fn listens(&self) -> &str {
         self.inside.as_ref().unwrap_or(&self.address)
     }
 

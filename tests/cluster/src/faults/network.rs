@@ -1,4 +1,4 @@
-//! Injects network partitions that isolate one node.
+//! Injects network delay, and partitions that isolate one node.
 //!
 //! Each node advertises the address of a relay in front of it. To isolate a node, all relays stop forwarding its
 //! traffic in both directions. All connections come from one address, so their owners are looked up in the
@@ -8,13 +8,16 @@ use std::collections::HashMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
 use crate::node::Seat;
+
+/// Reads that one direction of a connection holds while they are delayed.
+const QUEUED_READS: usize = 256;
 
 /// The relays of a few seats.
 #[derive(Clone, Default)]
@@ -24,13 +27,15 @@ pub struct Network {
 
 #[derive(Default)]
 struct Wires {
-    cut: Mutex<Option<Arc<Cut>>>,
+    cut: Mutex<Option<Arc<Target>>>,
     mended: Condvar,
     delay: Mutex<Duration>,
+    /// A process whose connections have their own delay.
+    distant: Mutex<Option<(Arc<Target>, Duration)>>,
 }
 
-/// Who is cut off.
-struct Cut {
+/// The process that a fault affects.
+struct Target {
     /// Where it listens.
     inside: String,
     /// Its process.
@@ -39,7 +44,7 @@ struct Cut {
     opened: Mutex<HashMap<[u16; 2], bool>>,
 }
 
-impl Cut {
+impl Target {
     /// Whether it is at an end of a connection that was opened between those ports, and goes on to that address.
     fn concerns(&self, ports: [u16; 2], to: &str) -> bool {
         if self.inside == to {
@@ -60,14 +65,20 @@ impl Network {
     #[track_caller]
     pub fn cut(&self, seat: &Seat) {
         let inside = seat.inside.clone().expect("the seat is on a network");
-        let cut = Cut { inside, pid: seat.pid(), opened: Mutex::default() };
+        let cut = Target { inside, pid: seat.pid(), opened: Mutex::default() };
         let before = self.wires.cut.lock().replace(Arc::new(cut));
         assert!(before.is_none(), "one at a time");
     }
 
-    /// Delays everything in each direction by at least that long, and by twice as long at most while little is sent.
+    /// Delays everything in each direction by that long.
     pub fn delay(&self, delay: Duration) {
         *self.wires.delay.lock() = delay;
+    }
+
+    /// Gives the connections of one process another delay. `inside` is its address behind the relay.
+    pub fn delay_process(&self, pid: u32, inside: &str, delay: Duration) {
+        let target = Target { inside: inside.into(), pid, opened: Mutex::default() };
+        *self.wires.distant.lock() = Some((Arc::new(target), delay));
     }
 
     /// Mends it. The connections that were cut meanwhile are closed.
@@ -77,7 +88,10 @@ impl Network {
     }
 
     /// Takes connections at one address, and carries what comes to another one.
-    pub(crate) fn relay(&self, outside: &str, inside: &str) {
+    ///
+    /// # Panics
+    /// If `outside` cannot be bound.
+    pub fn relay(&self, outside: &str, inside: &str) {
         let listener = TcpListener::bind(outside).unwrap();
         let (wires, to) = (self.wires.clone(), inside.to_owned());
         thread::spawn(move || {
@@ -108,19 +122,31 @@ impl Wires {
     }
 
     fn carry(&self, mut source: TcpStream, mut sink: TcpStream, ports: [u16; 2], to: &str) {
+        drop(sink.set_nodelay(true));
+        let (queue, delayed) = mpsc::sync_channel::<(Instant, Vec<u8>)>(QUEUED_READS);
+        let writer = thread::spawn(move || {
+            for (due, bytes) in delayed {
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                if sink.write_all(&bytes).is_err() {
+                    break;
+                }
+            }
+            drop(sink.shutdown(Shutdown::Both));
+        });
         let mut buffer = vec![0; 64 * 1024];
         while let Ok(read) = source.read(&mut buffer)
             && read > 0
             && self.carries(ports, to)
         {
-            let delay = *self.delay.lock();
-            thread::sleep(delay);
-            if sink.write_all(&buffer[..read]).is_err() {
+            let distant = self.distant.lock().clone().filter(|(it, _)| it.concerns(ports, to));
+            let delay = distant.map_or_else(|| *self.delay.lock(), |(_, delay)| delay);
+            if queue.send((Instant::now() + delay, buffer[..read].to_vec())).is_err() {
                 break;
             }
         }
+        drop(queue);
+        writer.join().unwrap();
         drop(source.shutdown(Shutdown::Both));
-        drop(sink.shutdown(Shutdown::Both));
     }
 
     /// Whether that connection is whole. If it is cut, this says so only when it is mended: until then either

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster::unused_address;
+use cluster::{Network, unused_address};
 use kvcore::api::Consistency;
 use prost::{Message, Oneof};
 use tonic::transport::Channel;
@@ -29,16 +29,32 @@ pub struct Members {
     dir: PathBuf,
     peers: Vec<String>,
     addresses: Vec<String>,
+    /// The peer and client address that each member binds.
+    pub listens: Vec<[String; 2]>,
     processes: Vec<Child>,
 }
 
 impl Members {
     /// Starts them, with their data under that directory.
     pub fn start(program: &Path, dir: &Path) -> Members {
-        let peers: Vec<_> = (0..3).map(|_| format!("http://{}", unused_address())).collect();
+        Members::start_on(None, program, dir)
+    }
+
+    /// The same, optionally behind relays.
+    pub fn start_on(network: Option<&Network>, program: &Path, dir: &Path) -> Members {
+        let peers: Vec<_> = (0..3).map(|_| unused_address()).collect();
         let addresses: Vec<_> = (0..3).map(|_| unused_address()).collect();
+        let behind = |outside: &String| {
+            let Some(network) = network else { return outside.clone() };
+            let inside = unused_address();
+            network.relay(outside, &inside);
+            inside
+        };
+        let listens = peers.iter().zip(&addresses).map(|(a, b)| [behind(a), behind(b)]).collect();
+        let peers = peers.iter().map(|peer| format!("http://{peer}")).collect();
         let (program, dir) = (program.to_owned(), dir.to_owned());
-        let mut members = Members { program, dir, peers, addresses, processes: Vec::new() };
+        let mut members =
+            Members { program, dir, peers, addresses, listens, processes: Vec::new() };
         members.processes = (0..3).map(|nth| members.spawn(nth)).collect();
         members
     }
@@ -48,14 +64,15 @@ impl Members {
         let cluster = named.collect::<Vec<_>>().join(",");
         let (peer, name) = (&self.peers[nth], format!("member-{nth}"));
         let client = format!("http://{}", self.addresses[nth]);
+        let [peer_bound, client_bound] = self.listens[nth].clone().map(|it| format!("http://{it}"));
         let log = File::create(self.dir.join(format!("{name}.log"))).expect("a log");
         Command::new(&self.program)
             // At "warn" etcd spends CPU time on logging every slow request.
             .args(["--name", &name, "--logger", "zap", "--log-level", "error"])
             .arg("--data-dir")
             .arg(self.dir.join(&name))
-            .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+            .args(["--listen-peer-urls", &peer_bound, "--initial-advertise-peer-urls", peer])
+            .args(["--listen-client-urls", &client_bound, "--advertise-client-urls", &client])
             .args(["--initial-cluster", &cluster, "--quota-backend-bytes", QUOTA])
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a log"))

@@ -12,6 +12,7 @@ mod figures;
 mod growth;
 mod grpc;
 mod kills;
+mod limits;
 mod load;
 mod machine;
 mod operation;
@@ -68,6 +69,9 @@ struct CommandLine {
     /// Measure these parts of the coordination benchmark
     #[arg(long, group = "step", value_enum, value_delimiter = ',', value_name = "PARTS")]
     coordination: Vec<coordination::Part>,
+    /// Measure what this machine can do with only a part of distkv
+    #[arg(long, group = "step", value_enum, value_delimiter = ',')]
+    limits: Vec<limits::Limit>,
     #[command(flatten)]
     sizes: coordination::Sizes,
     #[command(flatten)]
@@ -111,6 +115,8 @@ fn run(mut line: CommandLine) -> Result<(), String> {
             runtime: &runtime,
         };
         results["coordination"] = benchmark.run(&line.coordination)?;
+    } else if !line.limits.is_empty() {
+        results["limits"] = limits::run(&line.limits, line.rounds, plan, &runtime);
     } else if let Some(kills) = line.kills {
         results["kills"] = json!(kills::run(&runtime, &line.systems, &plan.etcd, kills));
     } else {
@@ -147,7 +153,8 @@ fn run(mut line: CommandLine) -> Result<(), String> {
 fn check(line: &CommandLine) -> Result<Option<String>, String> {
     let compared =
         line.coordination.is_empty() || line.coordination.iter().any(|part| part.is_compared());
-    let uses_etcd = !line.growth && compared && line.systems.contains(&System::Etcd);
+    let uses_etcd =
+        !line.growth && line.limits.is_empty() && compared && line.systems.contains(&System::Etcd);
     let version = uses_etcd.then(|| publish::etcd_version(&line.plan.etcd)).transpose()?;
     if let Some(version) = &version {
         println!("etcd version {version}");

@@ -42,6 +42,12 @@ pub struct Plan {
     /// Keys there are
     #[arg(long, default_value_t = 100_000)]
     pub keys: u64,
+    /// Add this round-trip time to every connection
+    #[arg(long)]
+    pub rtt_ms: Option<u64>,
+    /// Add this one instead to the connections of one node; in etcd, of a follower
+    #[arg(long, requires = "rtt_ms")]
+    pub distant_rtt_ms: Option<u64>,
     /// The etcd program
     #[arg(long, env = "ETCD_BIN", default_value = "etcd")]
     pub etcd: PathBuf,

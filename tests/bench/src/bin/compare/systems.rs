@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use bench::{peak_memory, written};
-use cluster::{Cluster, Seat, Stage, eventually, patient};
+use cluster::{Cluster, Network, Seat, Stage, eventually, patient};
 use kvcore::api::{CallOptions, Client, Consistency, Node};
 use tokio::runtime::Runtime;
 
@@ -49,13 +49,29 @@ impl<'a> Deployment<'a> {
     pub fn start(system: System, workload: &Workload, plan: &Plan, runtime: &'a Runtime) -> Self {
         let stage = Stage::new();
         let mut data = plan.data(workload);
+        let one_way = |rtt_ms| Duration::from_millis(rtt_ms) / 2;
+        let network = plan.rtt_ms.map(|rtt_ms| {
+            let network = Network::default();
+            network.delay(one_way(rtt_ms));
+            network
+        });
+        let distant = network.as_ref().zip(plan.distant_rtt_ms.map(one_way));
         let servers = match system {
             System::Etcd => {
-                let members = Members::start(&plan.etcd, stage.path());
+                let members = Members::start_on(network.as_ref(), &plan.etcd, stage.path());
+                if let Some((network, delay)) = distant {
+                    let follower = (runtime.block_on(members.leader()) + 1) % 3;
+                    network.delay_process(
+                        members.pids()[follower],
+                        &members.listens[follower][0],
+                        delay,
+                    );
+                }
                 runtime.block_on(async { fill(&data, 0, &members.connect().await).await });
                 Servers::Etcd(members)
             }
             System::Embedded => {
+                assert!(network.is_none(), "--rtt-ms does not apply to an embedded node");
                 let cluster = Cluster::of(&stage, 2, &[]);
                 let node = cluster.member(stage.path());
                 wait_even(&node);
@@ -65,8 +81,17 @@ impl<'a> Deployment<'a> {
                 Servers::Distkv(cluster, Some(node))
             }
             System::Distkv | System::Grpc => {
-                let cluster = Cluster::of(&stage, 3, &[]);
+                let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")));
+                let seats = seats.map(|seat| network.iter().fold(seat, Seat::on_network));
+                let cluster = Cluster::found(seats.collect(), &[]);
                 cluster.wait_even(TIMEOUT);
+                if let Some((network, delay)) = distant {
+                    network.delay_process(
+                        cluster.seats[2].pid(),
+                        cluster.seats[2].listens(),
+                        delay,
+                    );
+                }
                 let client = patient(&cluster.endpoints());
                 if workload.grouped {
                     client.colocate(GROUPS.into(), 1, CallOptions::default()).wait().unwrap();

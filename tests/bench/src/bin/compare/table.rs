@@ -24,6 +24,7 @@ const ROWS: &[(&str, Pace, &[System])] = &[
     ("lease-gets", InFlight(256), &[Distkv]),
     ("stale-gets", InFlight(256), &[Distkv, Etcd]),
     ("scans", InFlight(1), &[Distkv, Etcd]),
+    ("scans", Clients(64), &[Distkv, Etcd]),
     ("scans", InFlight(256), &[Etcd, Distkv]),
     ("ycsb-a", InFlight(256), &[Distkv, Etcd]),
     ("ycsb-b", InFlight(256), &[Etcd, Distkv]),
