@@ -11,7 +11,6 @@ import sys
 import threading
 import time
 import traceback
-import types
 from collections.abc import Callable
 
 from . import _gevent, _native
@@ -41,6 +40,10 @@ def _wanted(taken: list[tuple[str, int, str]]) -> list[_Record]:
     return [record for record in records if _is_wanted(*record)]
 
 
+class _Overdue(BaseException):
+    """Interrupts a blocked handler at exit."""
+
+
 class _Forwarder:
     def __init__(self) -> None:
         # Released to wake the thread. An Event allocates a lock per wait, which later monkey patching would make green.
@@ -48,7 +51,7 @@ class _Forwarder:
         # Always held. Waiting for it sleeps the way the thread does, whatever is monkey patched later.
         self._held = _thread.allocate_lock()
         self._held.acquire()
-        self._is_greenlet = not isinstance(_thread.start_new_thread, types.BuiltinFunctionType)
+        self._library = str(getattr(_thread.start_new_thread, "__module__", "")).partition(".")[0]
         self._delivering = False
         self._ended = False
         self._abandoned = False
@@ -79,19 +82,28 @@ class _Forwarder:
                 return
             try:
                 self._logger.log(level, message)
+            except _Overdue:
+                raise
             except BaseException:  # even a handler's SystemExit must not end the delivery
                 if logging.raiseExceptions and not self._abandoned:
                     with contextlib.suppress(Exception):
                         traceback.print_exc()
         delivered.set()
 
+    def _deliver_here(self) -> bool:
+        try:
+            with sys.modules[self._library].Timeout(_FLUSH_SECONDS, _Overdue()):
+                while not self.overdue and (taken := _native.take_logs(_debug_enabled())):
+                    self._deliver(_wanted(taken), threading.Event())
+        except _Overdue:
+            self.overdue = True
+        return not self.overdue
+
     def flush(self, still_needed: Callable[[], bool]) -> bool:
         """Waits, with a deadline, for the thread to deliver the queued records and end. Returns whether it has."""
-        if _gevent.exiting and self._is_greenlet and not self._delivering:
-            # Waiting would also run the program's other greenlets, whose clients are closed by now.
-            while taken := _native.take_logs(_debug_enabled()):
-                self._deliver(_wanted(taken), threading.Event())
-            return True
+        if _gevent.exiting and self._library in ("gevent", "eventlet") and not self._delivering:
+            # The thread is a greenlet. Waiting for it would run the program's others, whose clients are closed by now.
+            return self._deliver_here()
         deadline = time.monotonic() + _FLUSH_SECONDS
         while still_needed():
             with contextlib.suppress(RuntimeError):  # it is already released

@@ -57,3 +57,25 @@ eventlet.spawn(db.get, "never started")
 def test_green_threads_wait_for_each_other(patching: str) -> None:
     command = [sys.executable, "-W", "ignore", "-c", PROGRAM, patching]
     assert succeeded(subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)) == "13"
+
+
+BLOCKED_AT_EXIT = """
+import logging, time, distkv
+
+class Blocked(logging.Handler):
+    def emit(self, record):
+        print("blocked")
+        time.sleep(3600)
+
+logging.basicConfig(level=logging.INFO, handlers=[Blocked()])
+distkv._gevent.stop()  # Calls no longer yield, so the node's records stay queued until exit.
+node = distkv.Node(partitions=1)
+"""
+
+
+@pytest.mark.parametrize(
+    "patch", ["import eventlet; eventlet.monkey_patch()", "from gevent import monkey; monkey.patch_all()"]
+)
+def test_a_handler_that_blocks_on_the_last_records_does_not_prevent_exit(patch: str) -> None:
+    command = [sys.executable, "-W", "ignore", "-c", patch + BLOCKED_AT_EXIT]
+    assert succeeded(subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)) == "blocked"
