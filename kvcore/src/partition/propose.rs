@@ -19,7 +19,7 @@ use super::elapsed::{Stamp, Stamper};
 use super::entry::Entry;
 use super::log_time::Calendar;
 use crate::raft::{Group, Reply};
-use crate::rpc::Pacer;
+use crate::rpc::pacer::{InFlight, MAX_IN_FLIGHT, Pacer};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{Budget, Command, Error, Kind, Outcome, Result, Room};
 
@@ -32,7 +32,7 @@ const ENTRY_BYTES: usize = 256 * 1024;
 /// Entries under way at once, as long as they are full: what waits any longer would not make them larger.
 const WINDOW: usize = 4;
 /// Entries of a leader that was cut off that others do not wait for.
-const STRANDED: usize = 4;
+const STRANDED: usize = WINDOW + MAX_IN_FLIGHT;
 
 /// What a caller wants to be kept for as long as its command takes up room here.
 pub(super) type Held = Box<dyn Send>;
@@ -207,16 +207,14 @@ async fn run(
                 };
                 drop(tokio::time::timeout_at(until, paused.boxed()).await);
             }
-            first = next, if stranded.len() < STRANDED => {
+            first = next, if (has_room || window == 1) && stranded.len() < STRANDED => {
                 let Some(first) = first else { break };
                 let gathered = gather(&first, &mut waiting);
                 window = if gathered.full() { WINDOW } else { 1 };
                 if !gathered.commands.is_empty() {
                     let level = level.load(Ordering::Relaxed);
                     let stamp = gathered.timed.then(|| stamper.stamp(group.leads_in().unwrap_or(0)));
-                    let entry = propose(group.clone(), level, calendar.now_ms(), stamp, gathered);
-                    let in_flight = pacer.begin();
-                    let entry = entry.map(move |()| drop(in_flight)).boxed();
+                    let entry = propose(group.clone(), level, calendar.now_ms(), stamp, gathered, pacer.begin()).boxed();
                     let leader = group.clone();
                     under_way.push(settle(group.lease(), move || leader.has_lease(), entry));
                 }
@@ -262,6 +260,7 @@ async fn propose(
     time_ms: u64,
     stamp: Option<Stamp>,
     gathered: Gathered,
+    in_flight: InFlight,
 ) {
     // Timed commands are admitted only after the cluster has reached this level.
     let level = if stamp.is_some() { level.max(level::COORDINATION) } else { level };
@@ -277,6 +276,7 @@ async fn propose(
     drop(held);
     let failure = match proposed {
         Ok(Reply::Outcomes(outcomes)) if outcomes.len() == answers.len() => {
+            in_flight.succeeded();
             for (answer, outcome) in answers.into_iter().zip(outcomes) {
                 // Whoever gave up waiting has its answer in the session.
                 drop(answer.send(match outcome {

@@ -47,7 +47,7 @@ mod http;
 mod link;
 pub mod message;
 pub(crate) mod operation;
-mod pacer;
+pub(crate) mod pacer;
 mod pool;
 mod security;
 
@@ -55,7 +55,6 @@ pub use gateway::{Call, CoordinationFront, Front, QueuesFront, Reply};
 pub use handler::{Answer, Caller, Handler, Origin};
 pub use http::Monitored;
 pub use link::handshake::{Identity, Probed};
-pub(crate) use pacer::Pacer;
 pub use pool::Pool;
 pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
 pub use pool::peer::Peer;

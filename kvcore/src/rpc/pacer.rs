@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// Batches per minimum latency.
 const DEPTH: u32 = 8;
 /// With this many in flight, the receiver has stalled.
-const MAX_IN_FLIGHT: u32 = 2 * DEPTH;
+pub(crate) const MAX_IN_FLIGHT: usize = 2 * DEPTH as usize;
 /// Below this, timers are too coarse to space batches.
 const MIN_LATENCY: Duration = Duration::from_millis(4);
 /// Samples needed for a decision. A new one has the inverse of this as its weight in the mean.
@@ -27,7 +27,7 @@ pub(crate) struct Pacer(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    in_flight: u32,
+    in_flight: usize,
     last_sent: Option<Instant>,
     samples: u32,
     mean: Duration,
@@ -36,7 +36,7 @@ struct State {
     period: Option<(Instant, Duration)>,
 }
 
-/// A batch in flight. Dropping it records its latency.
+/// Counts a batch as in flight until it is dropped.
 pub(crate) struct InFlight {
     pacer: Pacer,
     sent: Instant,
@@ -74,9 +74,15 @@ impl Pacer {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
+        self.pacer.0.lock().in_flight -= 1;
+    }
+}
+
+impl InFlight {
+    /// Records the latency. That of a failure would say nothing about the distance.
+    pub(crate) fn succeeded(self) {
         let (mut state, now) = (self.pacer.0.lock(), Instant::now());
         let latency = now - self.sent;
-        state.in_flight -= 1;
         state.samples = SAMPLES.min(state.samples + 1);
         state.mean = (state.mean * (state.samples - 1) + latency) / state.samples;
         let (earlier, period) = match state.period {
@@ -99,8 +105,9 @@ mod tests {
         let mut sent = Instant::now();
         for &latency in latencies {
             sent = Instant::now();
-            let _batch = pacer.begin();
+            let batch = pacer.begin();
             tokio::time::advance(Duration::from_millis(latency)).await;
+            batch.succeeded();
         }
         pacer.next_send().map(|at| (at - sent).as_millis())
     }
@@ -127,6 +134,8 @@ mod tests {
         let pacer = Pacer::default();
         assert_eq!(interval_after(&pacer, &[1; 10]).await, None);
         assert_eq!(interval_after(&pacer, &[80; 260]).await, Some(10));
+        drop(pacer.begin());
+        assert_eq!(interval_after(&pacer, &[80]).await, Some(10), "a refusal is no sample");
         assert_eq!(interval_after(&pacer, &[1]).await, None);
     }
 

@@ -19,7 +19,7 @@ use super::send_window::Convoys;
 use super::waiter::{Answer, Sending, Waiter};
 use crate::client::operations::{Client, unexpected};
 use crate::client::retry::{LONGEST, WhenBlocked};
-use crate::rpc::Pacer;
+use crate::rpc::pacer::{InFlight, Pacer};
 use crate::types::{Change, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
 
 /// The most that a batch takes: puts, and bytes of them.
@@ -212,7 +212,7 @@ impl Client {
         self.join(partition, put, MAX_WAIT.min(timeout / 4)).unwrap_or_else(|put| {
             let client = self.clone();
             Sending::spawn(Box::pin(async move {
-                client.batcher.unless_closed(client.send_alone(partition, *put)).await;
+                client.batcher.unless_closed(client.send_alone(partition, *put, None)).await;
             }))
         })
     }
@@ -287,11 +287,12 @@ impl Client {
             (std::mem::take(&mut gathered.puts), gathered.deadlines.1)
         };
         puts.retain(|put| !put.given_up());
-        let _in_flight = (!puts.is_empty()).then(|| pacer.begin());
+        let mut in_flight = (!puts.is_empty()).then(|| pacer.begin());
         if puts.len() > 1 {
-            puts = self.send_together(partition, puts, deadline).await;
+            puts = self.send_together(partition, puts, deadline, in_flight.take()).await;
         }
-        join_all(puts.into_iter().map(|put| self.send_alone(partition, put))).await;
+        join_all(puts.into_iter().map(|put| self.send_alone(partition, put, in_flight.take())))
+            .await;
     }
 
     /// Sends puts as one command, and tells everybody what his came to; those that must be sent one by one.
@@ -303,6 +304,7 @@ impl Client {
         partition: PartitionId,
         puts: Vec<Waiting>,
         deadline: Instant,
+        in_flight: Option<InFlight>,
     ) -> Vec<Waiting> {
         let mut attempts: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         let renew = |mutation: &mut Mutation| {
@@ -328,6 +330,9 @@ impl Client {
             Err(error) if error.is_blocked() && !error.kind().maybe_applied() => return puts,
             Err(error) => Err(error),
         };
+        if let (Ok(_), Some(in_flight)) = (&outcomes, in_flight) {
+            in_flight.succeeded();
+        }
         let places = outcomes.as_ref().ok().and_then(|outcomes| attempts.remove(&outcomes.len()));
         let places = places.unwrap_or_default();
         for (place, put) in puts.into_iter().enumerate() {
@@ -343,14 +348,24 @@ impl Client {
         Vec::new()
     }
 
-    async fn send_alone(&self, partition: PartitionId, mut put: Waiting) {
+    async fn send_alone(
+        &self,
+        partition: PartitionId,
+        mut put: Waiting,
+        in_flight: Option<InFlight>,
+    ) {
         let left = put.deadline.saturating_duration_since(Instant::now());
         let settled = self.settle(Some(partition), put.alone(), left);
         let Some(answer) = &mut put.answer else { return };
         tokio::select! {
             biased;
             () = answer.closed() => {}
-            outcome = settled => put.tell(outcome),
+            outcome = settled => {
+                if let (Ok(_), Some(in_flight)) = (&outcome, in_flight) {
+                    in_flight.succeeded();
+                }
+                put.tell(outcome);
+            }
         }
     }
 }

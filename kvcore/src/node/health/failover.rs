@@ -29,6 +29,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
     let lease = cluster.timers.election_max;
     // Two heartbeats more than the lease, because the other voters may have heard from the leader later.
     let silence = lease + 2 * cluster.timers.heartbeat;
+    let between_candidates = cluster.timers.heartbeat.max(2 * PERIOD);
     let mut linked = cluster.pool.linked();
     let mut lost = BTreeMap::<NodeId, Instant>::new();
     let mut asked = BTreeMap::<GroupId, Instant>::new();
@@ -66,8 +67,8 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
         for replica in host.replicas() {
             let group = replica.group();
             let failed = leader(cluster, group).filter(expired).as_ref().and_then(fails_at);
-            let due = failed
-                .and_then(|at| Some(at + cluster.timers.heartbeat * rank(cluster, &replica)?));
+            let due =
+                failed.and_then(|at| Some(at + between_candidates * rank(cluster, &replica)?));
             if due.is_some_and(|at| at <= Instant::now()) {
                 orphaned.push(group.clone());
             }

@@ -38,6 +38,7 @@ async fn no_follower_is_spare_while_the_first_one_lacks_anything() {
     let [leader, first, spare] = roles(&sites).map(|site| site.replica);
     let group = sites.iter().find(|site| site.replica == leader).unwrap().group();
     let spared = |replica: ReplicaId| group.progress.is_spare(replica.0);
+    group.progress.note_latency(first.0, Duration::ZERO);
     eventually("the first has all", || spared(spare)).await;
     assert!(!spared(first));
     let gone = sites.iter().position(|site| site.replica == first).unwrap();
@@ -49,6 +50,8 @@ async fn no_follower_is_spare_while_the_first_one_lacks_anything() {
     sites[gone].relink().await;
     introduce(&sites);
     sites[gone].start().await;
+    // Whatever the restart has cost, the first one is not slower.
+    (0..8).for_each(|_| group.progress.note_latency(spare.0, Duration::from_secs(30)));
     eventually("it has all again", || spared(spare)).await;
     all_equal(&sites).await;
     close(sites).await;
@@ -61,12 +64,11 @@ async fn nothing_is_deferred_to_a_follower_that_is_faster_than_the_preferred_one
     all_equal(&sites).await;
     let [leader, first, spare] = roles(&sites);
     let progress = leader.group().progress.clone();
+    (0..8).for_each(|_| progress.note_latency(spare.replica.0, Duration::from_secs(30)));
     eventually("the first has all", || progress.is_spare(spare.replica.0)).await;
     (0..8).for_each(|_| progress.note_latency(first.replica.0, Duration::from_secs(60)));
     assert!(!progress.is_spare(spare.replica.0));
-    for number in 0..8 {
-        propose(&sites, &format!("payload {number}")).await;
-    }
-    eventually("new samples replace the slow ones", || progress.is_spare(spare.replica.0)).await;
+    propose(&sites, "after").await;
+    eventually("a fast append ends that", || progress.is_spare(spare.replica.0)).await;
     close(sites).await;
 }

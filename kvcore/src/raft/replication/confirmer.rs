@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::rpc::Pool;
 use crate::rpc::message::{Confirm, Confirmed, LeaderTerm};
-use crate::rpc::{Pacer, Pool};
+use crate::rpc::pacer::{InFlight, Pacer};
 use crate::types::{Kind, NodeId, Result};
 
 /// Reads that may wait for one peer. Further ones do without it.
@@ -153,8 +154,7 @@ impl Confirmer {
             if reads.is_empty() {
                 continue;
             }
-            let _in_flight = pacer.begin();
-            let mut exchange = std::pin::pin!(self.timed_exchange(node, reads));
+            let mut exchange = std::pin::pin!(self.timed_exchange(node, reads, pacer.begin()));
             tokio::select! {
                 biased;
                 () = &mut exchange => {}
@@ -167,10 +167,13 @@ impl Confirmer {
         }
     }
 
-    async fn timed_exchange(&self, node: NodeId, reads: Vec<Read>) {
+    async fn timed_exchange(&self, node: NodeId, reads: Vec<Read>, in_flight: InFlight) {
         let sent = Instant::now();
         self.0.peers.lock().entry(node).or_default().sent = Some(sent);
         let all_confirmed = self.exchange(node, reads).await;
+        if all_confirmed.is_ok() {
+            in_flight.succeeded();
+        }
         let (mut peers, now) = (self.0.peers.lock(), Instant::now());
         let queue = peers.entry(node).or_default();
         let took = if matches!(all_confirmed, Ok(true)) { now - sent } else { Duration::MAX };

@@ -11,6 +11,7 @@ use cluster::system_seam;
 use kvcore::api::{Limits, NodeId};
 use kvcore::rpc::message::{Append, Appended, LogEntry, reply, request};
 use kvcore::rpc::{Answer, Caller, Handler, Identity, Peer, Pool};
+use kvcore::types::ClusterId;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
@@ -55,7 +56,8 @@ async fn start(id: NodeId) -> (Arc<Node>, Pool, String) {
     let node = Arc::new(Node { log, follower: OnceLock::new() });
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let identity = Identity { node: Some(id), cluster: None, address: address.clone() };
+    let identity =
+        Identity { node: Some(id), cluster: Some(ClusterId(1)), address: address.clone() };
     let pool = Pool::new(identity, Some(node.clone()), &Limits::default(), system_seam());
     pool.serve(listener, None).unwrap();
     (node, pool, address)
