@@ -68,8 +68,9 @@ class Blocked(logging.Handler):
         time.sleep(3600)
 
 logging.basicConfig(level=logging.INFO, handlers=[Blocked()])
-distkv._gevent.stop()  # Calls no longer yield, so the node's records stay queued until exit.
+distkv._gevent.stop()  # Calls no longer yield, so the records of the join stay queued until exit.
 node = distkv.Node(partitions=1)
+other = distkv.Node(join=node.address)
 """
 
 
