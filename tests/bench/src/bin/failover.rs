@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 
 const NODES: usize = 3;
 /// How long anything may take before the run is given up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Acknowledged writes by which a partition counts as going on again.
 const ON: usize = 10;
 
@@ -76,24 +76,39 @@ struct Shared {
 
 fn main() -> ExitCode {
     let line = CommandLine::parse();
-    let stage = Stage::new();
-    let partitions = format!("--partitions={}", line.partitions);
-    let mut cluster = Cluster::of(&stage, NODES, &[&partitions]);
-    // As programs have it: nobody tries for longer than the 5 s that are the default.
-    let client = Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
-    let load = Load::start(client, line.partitions, Duration::from_millis(line.every));
-    cluster.wait_even(PATIENCE);
-
     let mut verdict = Verdict::default();
-    kills(&line, &mut cluster, &load, &mut verdict);
-    freezes(&line, &mut cluster, &load, &mut verdict);
-    stops(&line, &mut cluster, &load, &mut verdict);
+    kills(&line, &mut verdict);
+    freezes(&line, &mut verdict);
+    stops(&line, &mut verdict);
     verdict.code()
 }
 
-fn kills(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut Verdict) {
+/// Runs numbered faults under load, and returns how many writes failed. The cluster is replaced when each node has
+/// had one, because leaderships return ever later to a node that fails repeatedly.
+fn each_fault(
+    line: &CommandLine,
+    count: usize,
+    mut fault: impl FnMut(usize, &mut Cluster, &Load),
+) -> usize {
+    let rounds = (0..count).step_by(NODES).map(|first| {
+        let stage = Stage::new();
+        let mut cluster =
+            Cluster::of(&stage, NODES, &[&format!("--partitions={}", line.partitions)]);
+        // With the default timeout, so that a write fails when it would for a user.
+        let client =
+            Client::connect(&cluster.endpoints(), ClientOptions::default()).wait().unwrap();
+        let load = Load::start(client, line.partitions, Duration::from_millis(line.every));
+        cluster.wait_even(TIMEOUT);
+        load.wait_until_all_go_on(Instant::now());
+        (first..count).take(NODES).for_each(|nth| fault(nth, &mut cluster, &load));
+        load.failed()
+    });
+    rounds.sum()
+}
+
+fn kills(line: &CommandLine, verdict: &mut Verdict) {
     let (mut own, mut each, mut others, mut back) = (vec![], vec![], vec![], vec![]);
-    for nth in 0..line.kills {
+    let failed = each_fault(line, line.kills, |nth, cluster, load| {
         let victim = nth % NODES;
         let led = cluster.seats[victim].led().unwrap();
         assert!(!led.is_empty(), "the victim leads");
@@ -122,7 +137,7 @@ fn kills(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut V
             own[nth],
             others[nth]
         );
-    }
+    });
     if line.kills == 0 {
         return;
     }
@@ -131,16 +146,15 @@ fn kills(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut V
     show("partitions led by the victim, each", &mut each);
     show("partitions led elsewhere, the worst of each kill", &mut others);
     show("any, while the victim came back", &mut back);
-    let failed = load.failed();
     verdict.at_most("seconds of 95 in 100 kills", at(&own, 0.95).as_secs_f64(), 2.0);
     verdict.at_most("seconds of the worst kill", at(&own, 1.0).as_secs_f64(), 3.0);
     verdict.at_most("seconds of partitions led elsewhere", at(&others, 1.0).as_secs_f64(), 1.0);
     verdict.at_most("writes that failed", failed as f64, 0.0);
 }
 
-fn freezes(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut Verdict) {
+fn freezes(line: &CommandLine, verdict: &mut Verdict) {
     let mut longest = vec![];
-    for nth in 0..line.freezes {
+    let failed = each_fault(line, line.freezes, |nth, cluster, load| {
         let victim = nth % NODES;
         let led = cluster.seats[victim].led().unwrap();
         assert!(!led.is_empty(), "the victim leads");
@@ -157,18 +171,18 @@ fn freezes(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut
         );
         cluster.seats[victim].wake();
         wait_for_leaders(cluster, victim, &led);
-    }
+    });
     if line.freezes == 0 {
         return;
     }
     show("the longest pause of each freeze", &mut longest);
     verdict.at_most("seconds of the worst freeze", at(&longest, 1.0).as_secs_f64(), 2.2);
-    verdict.at_most("writes that failed", load.failed() as f64, 0.0);
+    verdict.at_most("writes that failed", failed as f64, 0.0);
 }
 
-fn stops(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut Verdict) {
+fn stops(line: &CommandLine, verdict: &mut Verdict) {
     let (mut ends, mut back) = (vec![], vec![]);
-    for nth in 0..line.stops {
+    let failed = each_fault(line, line.stops, |nth, cluster, load| {
         let victim = nth % NODES;
         let led = cluster.seats[victim].led().unwrap();
         assert!(!led.is_empty(), "the victim leads");
@@ -194,7 +208,7 @@ fn stops(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut V
             longest.begun.saturating_duration_since(asked),
             back[nth]
         );
-    }
+    });
     if line.stops == 0 {
         return;
     }
@@ -205,7 +219,7 @@ fn stops(line: &CommandLine, cluster: &mut Cluster, load: &Load, verdict: &mut V
     // To come back is to be given back what one led: nobody is to wait for an election.
     let back = at(&back, 1.0).as_secs_f64();
     verdict.at_most("seconds of the longest write while a node comes back", back, 0.7);
-    verdict.at_most("writes that failed", load.failed() as f64, 0.0);
+    verdict.at_most("writes that failed", failed as f64, 0.0);
 }
 
 /// Starts the victim again, and waits until it has been given back as much to lead.
@@ -215,9 +229,9 @@ fn give_back(cluster: &mut Cluster, victim: usize, led: &BTreeSet<PartitionId>) 
 }
 
 fn wait_for_leaders(cluster: &Cluster, victim: usize, led: &BTreeSet<PartitionId>) {
-    cluster.wait_even(PATIENCE);
+    cluster.wait_even(TIMEOUT);
     let seat: &Seat = &cluster.seats[victim];
-    eventually(PATIENCE, "it to lead as much as before", || match seat.led()?.len() {
+    eventually(TIMEOUT, "it to lead as much as before", || match seat.led()?.len() {
         now if now * 10 >= led.len() * 9 => Ok(()),
         now => Err(format!("{now} of {}", led.len())),
     });
@@ -250,7 +264,7 @@ impl Load {
 
     /// Waits until every partition takes writes that were begun after that moment.
     fn wait_until_all_go_on(&self, since: Instant) {
-        eventually(PATIENCE, "every partition to take writes", || {
+        eventually(TIMEOUT, "every partition to take writes", || {
             let stand = |writes: &&Mutex<Vec<Write>>| {
                 writes.lock().iter().filter(|write| write.begun > since).count() < ON
             };

@@ -129,11 +129,6 @@ impl Members {
         self.processes[nth].kill().expect("the member runs");
         self.processes[nth].wait().expect("the member exits");
     }
-
-    /// Starts a killed member on its existing data.
-    pub fn restart(&mut self, nth: usize) {
-        self.processes[nth] = self.spawn(nth);
-    }
 }
 
 async fn status(channel: &Channel) -> Option<StatusResponse> {

@@ -1,6 +1,7 @@
 //! Failover time: from SIGKILL of the leader to the next acknowledged write.
 //!
-//! The same code polls both systems, with plain gRPC puts to the two surviving nodes.
+//! The same code polls both systems, with plain gRPC puts to the two surviving nodes. Each kill has a new
+//! cluster, because distkv waits ever longer to return leaderships to a node that fails repeatedly.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -35,8 +36,6 @@ trait Target {
     fn find_leader(&self, runtime: &Runtime) -> usize;
     /// Returns when the process has exited.
     fn kill_node(&mut self, node: usize);
-    /// Returns when the node has rejoined.
-    fn restart_node(&mut self, node: usize, runtime: &Runtime);
 }
 
 /// Sorted failover times in milliseconds, by system.
@@ -47,14 +46,16 @@ pub fn run(
     kills: usize,
 ) -> BTreeMap<&'static str, Vec<f64>> {
     let times = systems.iter().map(|system| {
-        let stage = Stage::new();
-        let mut times = if *system == System::Etcd {
-            measure(Members::start(etcd, stage.path()), kills, runtime)
-        } else {
+        let mut random = SmallRng::seed_from_u64(7);
+        let mut times = Vec::from_iter((0..kills).map(|_| {
+            let stage = Stage::new();
+            if *system == System::Etcd {
+                return measure(Members::start(etcd, stage.path()), &mut random, runtime);
+            }
             let cluster = Cluster::of(&stage, 3, &[]);
             cluster.wait_even(TIMEOUT);
-            measure(cluster, kills, runtime)
-        };
+            measure(cluster, &mut random, runtime)
+        }));
         times.sort_by(f64::total_cmp);
         println!("{:<9}failover times in ms: {times:.0?}", system.name());
         (system.name(), times)
@@ -62,10 +63,8 @@ pub fn run(
     times.collect()
 }
 
-fn measure(mut target: impl Target, kills: usize, runtime: &Runtime) -> Vec<f64> {
-    let mut random = SmallRng::seed_from_u64(7);
-    let mut times = Vec::new();
-    while times.len() < kills {
+fn measure(mut target: impl Target, random: &mut SmallRng, runtime: &Runtime) -> f64 {
+    loop {
         let leader = target.find_leader(runtime);
         // A varying duration keeps the kill from falling on a fixed phase of the heartbeat.
         let until = Instant::now() + Duration::from_millis(random.random_range(1000..1500));
@@ -83,10 +82,8 @@ fn measure(mut target: impl Target, kills: usize, runtime: &Runtime) -> Vec<f64>
         let killed = Instant::now();
         target.kill_node(leader);
         runtime.block_on(poll(&survivors));
-        times.push(killed.elapsed().as_secs_f64() * 1e3);
-        target.restart_node(leader, runtime);
+        return killed.elapsed().as_secs_f64() * 1e3;
     }
-    times
 }
 
 /// Starts a put on every node at each interval until one succeeds. Attempts overlap, so one that
@@ -126,11 +123,6 @@ impl Target for Members {
     fn kill_node(&mut self, node: usize) {
         self.kill(node);
     }
-
-    fn restart_node(&mut self, node: usize, runtime: &Runtime) {
-        self.restart(node);
-        runtime.block_on(async { poll(&[self.client(node)]).await });
-    }
 }
 
 impl Target for Cluster {
@@ -152,10 +144,5 @@ impl Target for Cluster {
 
     fn kill_node(&mut self, node: usize) {
         self.seats[node].kill();
-    }
-
-    fn restart_node(&mut self, node: usize, _: &Runtime) {
-        self.seats[node].start();
-        self.wait_even(TIMEOUT);
     }
 }
