@@ -24,12 +24,12 @@ const CALM: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(10);
 const LASTS: Range<Duration> = Duration::from_millis(200)..Duration::from_secs(6);
 /// How long after a change of the cluster something may go wrong: in the middle of it, that is.
 const MIDDLE: Duration = Duration::from_millis(300);
-/// The most seconds by which a calendar is set wrong.
+/// The most seconds by which a wall clock is set wrong.
 const WRONG: i64 = 100;
 /// The fewest nodes that others may leave behind, and of which one may lose what it had.
 const FEWEST: usize = 3;
 /// The host of the thin clients.
-const CLIENTS: HostId = 0;
+pub const CLIENTS: HostId = 0;
 /// What a node says that has to begin as a new one.
 const REMOVED: &str = "was removed from the cluster";
 
@@ -56,7 +56,7 @@ enum Kind {
     OldCopy,
     CutLink,
     LostResponses,
-    WrongCalendar,
+    WrongWallClock,
     Join,
     Leave,
     Transfer,
@@ -104,7 +104,7 @@ const KINDS: [Kind; 20] = [
     Kind::LostDisk,
     Kind::OldCopy,
     Kind::CutLink,
-    Kind::WrongCalendar,
+    Kind::WrongWallClock,
 ];
 
 /// The names of all kinds, as they are counted.
@@ -124,7 +124,7 @@ enum Cure {
     Resume(HostId),
     Links,
     Disk(HostId),
-    Calendar(HostId),
+    WallClock(HostId),
 }
 
 /// Makes trouble, and keeps count.
@@ -288,7 +288,7 @@ impl Trouble {
                 Cure::Resume(host) => machine::resume(host),
                 Cure::Links => machine::heal_links(),
                 Cure::Disk(host) => machine::heal_disk(host),
-                Cure::Calendar(host) => machine::set_calendar(host, 0),
+                Cure::WallClock(host) => machine::set_wall_clock(host, 0),
             }
         }
     }
@@ -388,9 +388,9 @@ impl Trouble {
                 seats.iter().for_each(|seat| machine::link(seat.host(), CLIENTS, Link::cut()));
                 Some(Some(Cure::Links))
             }
-            Kind::WrongCalendar => {
-                machine::set_calendar(host, self.random.random_range(-WRONG..=WRONG));
-                Some(Some(Cure::Calendar(host)))
+            Kind::WrongWallClock => {
+                machine::set_wall_clock(host, self.random.random_range(-WRONG..=WRONG));
+                Some(Some(Cure::WallClock(host)))
             }
             Kind::Join => {
                 let free = (0..seats.len()).find(|seat| !seats[*seat].taken)?;

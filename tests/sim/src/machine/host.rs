@@ -17,7 +17,7 @@ const UPTIME: Range<Time> = 3_600_000_000_000..7_200_000_000_000;
 
 /// By how many millionths clocks may differ in rate.
 pub const DRIFT: i64 = 200;
-/// By how much calendars may, in nanoseconds.
+/// By how much wall clocks may, in nanoseconds.
 const AHEAD: i64 = 2_000_000_000;
 
 /// A computer and the process on it, less its disk.
@@ -27,7 +27,7 @@ pub(super) struct Host {
     pub(super) paused: bool,
     /// By how much its clock runs too fast, in millionths.
     drift: i64,
-    /// How much its calendar is ahead, in nanoseconds.
+    /// How much its wall clock is ahead, in nanoseconds.
     ahead: i64,
     /// By how much somebody has set it wrong, in nanoseconds.
     set: i64,
@@ -62,7 +62,7 @@ impl Host {
         self.uptime + now.saturating_add_signed(self.gained(now))
     }
 
-    /// Its calendar, in nanoseconds since 1970.
+    /// Its wall clock, in nanoseconds since 1970.
     pub(super) fn wall(&self, now: Time) -> Time {
         (EPOCH + now).saturating_add_signed(self.gained(now) + self.ahead + self.set)
     }
@@ -178,8 +178,8 @@ pub fn heal_disk(host: HostId) {
     with(|machine| machine.disks[host].heal());
 }
 
-/// Sets a host's calendar ahead or back by so many seconds.
-pub fn set_calendar(host: HostId, seconds: i64) {
+/// Sets a host's wall clock ahead or back by so many seconds.
+pub fn set_wall_clock(host: HostId, seconds: i64) {
     with(|machine| machine.hosts[host].set = seconds * 1_000_000_000);
 }
 

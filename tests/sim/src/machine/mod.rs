@@ -44,7 +44,7 @@ pub use calls::{begin, exit, fix_addresses, have_same_surroundings, speak};
 pub use disk::Faults;
 pub use host::{
     DRIFT, copy_disk, cut_power, delay_link, flip, heal, heal_disk, heal_links, kill, leave_room,
-    link, pause, restore_disk, resume, run_on, set_calendar, set_faults, spawn_on, wipe,
+    link, pause, restore_disk, resume, run_on, set_faults, set_wall_clock, spawn_on, wipe,
 };
 pub use network::Link;
 

@@ -1,7 +1,9 @@
 //! A hung disk, a flapping node and the loss of a zone, checked while they last: service must resume within [`LIMIT`].
 //!
-//! They get a cluster of their own, whose zones and replication factor are known to survive each of them. At the end,
-//! a leader is killed during joint consensus, which is too short for random faults to hit often.
+//! They get a cluster of their own, whose zones and replication factor are known to survive each of them. The
+//! [`targeted`] faults use it afterwards.
+
+mod targeted;
 
 use std::thread;
 use std::time::Duration;
@@ -21,8 +23,6 @@ const LIMIT: Duration = Duration::from_secs(10);
 const PROBE: Duration = Duration::from_millis(500);
 /// How long a flapping node is down, and then up.
 const FLAP: Duration = Duration::from_secs(3);
-/// Syncs of at least this long keep a joint configuration uncommitted until it is noticed.
-const SLOW_SYNC: Duration = Duration::from_millis(40);
 
 struct Cluster {
     seats: Vec<Seat>,
@@ -53,6 +53,8 @@ pub fn check(seed: u64) -> Result<(), String> {
             .map_err(|why| format!("zones {zones:?}, host {}: {why}", seat + 1))?;
     }
     cluster.interrupt_joint_consensus()?;
+    cluster.advance_wall_clocks()?;
+    cluster.retry_across_split()?;
     cluster.client.close();
     cluster.seats.iter_mut().for_each(Seat::wipe);
     Ok(())
@@ -127,39 +129,6 @@ impl Cluster {
         self.probe_for(LIMIT + FLAP, machine::elapsed(), "a zone was lost")?;
         self.failed.iter().for_each(|seat| self.seats[*seat].start(&[]));
         Ok(())
-    }
-
-    /// Adds a node, and kills a leader between the two steps of a membership change. The next one must finish it.
-    fn interrupt_joint_consensus(&mut self) -> Result<(), String> {
-        wait(RECOVERY, || self.settled())?;
-        for seat in &self.seats {
-            machine::set_faults(
-                seat.host(),
-                Faults { sync: SLOW_SYNC..2 * SLOW_SYNC, ..Faults::default() },
-            );
-        }
-        let mut joining = Seat::new(self.seats.len() + 1, None);
-        joining.zone = Some("new".into());
-        joining.start(&[1]);
-        self.seats.push(joining);
-        let is_joint = |seat: &Seat| {
-            seat.node()
-                .is_some_and(|node| node.status().wait().is_ok_and(|status| status.joint > 0))
-        };
-        // Moving a leader's own replica needs no joint consensus, so in some seeds there is none.
-        let (deadline, mut leader) = (machine::elapsed() + LIMIT, None);
-        while leader.is_none() && machine::elapsed() < deadline {
-            leader = self.seats.iter().position(is_joint);
-            // This also lets the entry reach the followers.
-            thread::sleep(SLOW_SYNC / 3);
-        }
-        if let Some(leader) = leader {
-            self.seats[leader].kill();
-            self.seats[leader].start(&[]);
-        }
-        self.seats.iter().for_each(|seat| machine::heal_disk(seat.host()));
-        wait(RECOVERY, || self.settled())
-            .map_err(|why| format!("interrupted joint consensus: {why}"))
     }
 
     /// Probes for `span`. A probe may fail only if the next one can still end within the limit.
