@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
-	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
+	test-polyglot test-deploy conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
@@ -350,8 +350,8 @@ BENCH = $(RELEASE) DISTKV_BIN="$$PWD/$(BINARY)" cargo run --release --quiet --lo
 
 # The data lies beside the build results: /tmp may be in memory, where nothing has to be synced.
 COMPARE = mkdir -p dist/data dist/bench; export TMPDIR="$$PWD/dist/data"; $(BENCH) compare --
-STEP_headline := --headline --keys 1000000 --seconds 45 --warm-up 2
-STEP_table := --table --seconds 4 --warm-up 2
+STEP_headline := --headline --keys 1000000 --seconds 45 --warm-up 2 --runs 3
+STEP_table := --table --seconds 2 --warm-up 0.5 --runs 3
 STEP_curves := --systems etcd,distkv,grpc --loads puts,gets --seconds 2 --warm-up 0.5 --from-rate 2000
 STEP_failover := --kills 10
 STEP_growth := --growth --growth-sizes 4 --seconds 2
@@ -409,7 +409,7 @@ bench-groups: $(BINARY) ## compare transactions and scans within a key group wit
 	$(COMPARE) --loads group-commits,group-transfers --in-flight 1,256 --seconds 3 --warm-up 0.5 --rounds 2
 	$(COMPARE) --loads group-scans --in-flight 1 --clients 64 --seconds 3 --warm-up 0.5 --rounds 2
 
-NETWORK := --loads puts,gets --in-flight 32,32,32 --keys 10000 --seconds 2 --warm-up 0.5
+NETWORK := --loads puts,gets --in-flight 32 --runs 3 --keys 10000 --seconds 2 --warm-up 0.5
 bench-network: $(BINARY) ## compare with etcd at round-trip times of 1 and 20 ms, and with one distant node (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) $(NETWORK) --rtt-ms 1
 	$(COMPARE) $(NETWORK) --rtt-ms 20
@@ -419,6 +419,10 @@ bench-limits: $(BINARY) ## measure gRPC, replication and RocksDB alone, as limit
 	$(COMPARE) --rounds 3 --limits grpc,replication
 	$(COMPARE) --rounds 3 --limits rocks-puts --keys 1000000 --seconds 45
 	$(COMPARE) --rounds 3 --limits rocks-gets --keys 10000000 --warm-up 3
+
+bench-large: SYSTEMS ?= distkv,etcd
+bench-large: $(BINARY) ## compare gets on 10 million keys with etcd's (ETCD_BIN or PATH; 17 minutes, 18 GiB of disk): SYSTEMS=distkv,etcd
+	$(COMPARE) --systems $(SYSTEMS) --loads gets --keys 10000000 --in-flight 256 --warm-up 35 --runs 3
 
 bench-queues: $(BINARY) ## check the targets for 8 consumers, and for claims with a million jobs waiting or done (2 minutes)
 	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) queues

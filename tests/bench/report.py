@@ -63,14 +63,14 @@ def find(step: Record, **fields: object) -> Record:
     raise ReportError(f"no result for {fields}")
 
 
-def row(title: str, calls: str, ours: float, etcd: float, unit: str, p99: str = "") -> str:
+def row(title: str, calls: str, ours: float, etcd: float, unit: str, details: str = "|") -> str:
     """One table row. Higher is better for rates, lower for every other unit."""
     if not ours or not etcd:
         raise ReportError(f"nothing was measured for: {title}")
     ratio = f"{ours / etcd:.2f}"
     if ours < etcd if unit == "/s" else ours > etcd:
         ratio = f"**{ratio} (worse)**"
-    return f"| {title} | {calls} | {number(ours)}{unit} | {number(etcd)}{unit} | {ratio} | {p99} |"
+    return f"| {title} | {calls} | {number(ours)}{unit} | {number(etcd)}{unit} | {ratio} | {details} |"
 
 
 def concurrency(result: Record) -> str:
@@ -86,7 +86,8 @@ def throughput_row(step: Record, ours: Record, suffix: str = "") -> str:
     if ours["clients"] > 1:
         title += ", separate clients"
     p99 = f"{number(ours['p99_ms'])} / {number(etcd['p99_ms'])}"
-    return row(title, concurrency(ours), ours["per_second"], etcd["per_second"], "/s", p99)
+    rss = f"{ours['peak_memory'] >> 20:,} / {etcd['peak_memory'] >> 20:,}"
+    return row(title, concurrency(ours), ours["per_second"], etcd["per_second"], "/s", f"{p99} | {rss}")
 
 
 def table(steps: dict[str, Record]) -> str:
@@ -94,8 +95,8 @@ def table(steps: dict[str, Record]) -> str:
     ours, etcd = (find(headline, system=system, load="puts") for system in ("distkv", "etcd"))
     keys = f", {headline['keys']:,} keys"
     lines = [
-        "| Workload | Clients x calls in flight | distkv | etcd | Ratio | p99 ms, distkv / etcd |",
-        "|---|---|--:|--:|--:|--:|",
+        "| Workload | Clients x calls in flight | distkv | etcd | Ratio | p99 ms | Peak RSS, MiB |",
+        "|---|---|--:|--:|--:|--:|--:|",
         throughput_row(headline, ours, f" for {headline['seconds']:g} s{keys}"),
     ]
     for title, field, unit in (
@@ -122,7 +123,9 @@ def conditions(step: Record) -> str:
         f"{machine['processors']} cores, {machine['memory_gib']} GiB of memory, "
         f"Linux {machine['kernel']}, {machine['file_system']}.\n"
         f"Syncing a 4 KiB append takes {p50} us (p99: {p99} us). Rows without a key count ran for "
-        f"{step['seconds']:g} s on {step['keys']:,} keys.\nThe ratio is distkv over etcd."
+        f"{step['seconds']:g} s on {step['keys']:,} keys.\n"
+        f"Each rate is the median of {len(step['figures'][0]['rounds_per_second'])} runs. "
+        "The ratio is distkv over etcd, and the last two columns give distkv / etcd."
     )
 
 

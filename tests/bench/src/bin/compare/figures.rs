@@ -22,20 +22,24 @@ pub struct Figure {
 #[derive(Default)]
 pub struct Figures(Vec<Figure>);
 
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
+}
+
 impl Figure {
     pub fn new(system: System, workload: &'static Workload, pace: Pace, seen: Seen) -> Figure {
-        let mut figure = Figure { system, workload, pace, seen, rates: Vec::new() };
-        figure.rates.push(figure.rate());
-        figure
+        let rates = vec![seen.rate() * workload.work.weight() as f64];
+        Figure { system, workload, pace, seen, rates }
     }
 
     fn is(&self, system: System, load: &str, pace: Pace) -> bool {
         self.system == system && self.workload.name == load && self.pace == pace
     }
 
-    /// Calls a second; of many keys in one call, each counts.
+    /// The median of the runs, in calls per second. Each key of a batch counts.
     pub fn rate(&self) -> f64 {
-        self.seen.rate() * self.workload.work.weight() as f64
+        median(self.rates.clone())
     }
 
     /// What that part of the calls stayed within, in milliseconds.
@@ -66,6 +70,7 @@ impl Figure {
             "per_second": self.rate(), "rounds_per_second": self.rates,
             "p50_ms": self.ms(0.5), "p99_ms": self.ms(0.99), "p999_ms": self.ms(0.999), "max_ms": self.ms(1.0),
             "servers_us": servers_us, "client_us": client_us, "disk_bytes": disk_bytes,
+            "peak_memory": self.seen.peak_memory,
             "failed": self.seen.failed, "first_failure": self.seen.reason,
         })
     }
@@ -180,5 +185,15 @@ impl Figures {
         let (puts, gets) = (ratio("puts", Figure::rate), ratio("gets", Figure::rate));
         let p99 = ratio("puts", |figure| figure.ms(0.99));
         println!("ratio puts256={puts:.2} gets256={gets:.2} p99puts256={p99:.2}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_median_ignores_an_outlier() {
+        assert_eq!([vec![4.0], vec![4.0, 2.0], vec![90.0, 1.0, 2.0]].map(median), [4.0, 3.0, 2.0]);
     }
 }

@@ -30,11 +30,27 @@ where
     Q: Message + 'static,
     A: Message + Default + 'static,
 {
-    let mut grpc = Grpc::new(channel.clone());
-    grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let method = PathAndQuery::from_static(method);
+    let (mut grpc, method) = (ready(channel).await?, PathAndQuery::from_static(method));
     let answer = grpc.unary(Request::new(question), method, ProstCodec::new()).await?;
     Ok(answer.into_inner())
+}
+
+async fn ready(channel: &Channel) -> Result<Grpc<Channel>, Status> {
+    let mut grpc = Grpc::new(channel.clone());
+    grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+    Ok(grpc)
+}
+
+/// Counts the pairs of a scan. The node merges the pages of all partitions.
+async fn scan(channel: &Channel, scan: Scan) -> Result<u64, Status> {
+    let (mut grpc, method) =
+        (ready(channel).await?, PathAndQuery::from_static("/distkv.v1.Kv/Scan"));
+    let response = grpc.server_streaming(Request::new(scan), method, ProstCodec::new()).await?;
+    let (mut pages, mut found) = (response.into_inner(), 0);
+    while let Some(ScanResponse { pairs }) = pages.message().await? {
+        found += pairs.len() as u64;
+    }
+    Ok(found)
 }
 
 impl Driver for Plain {
@@ -51,6 +67,7 @@ impl Driver for Plain {
                 let found = ask::<_, GetResponse>(channel, "/distkv.v1.Kv/Get", Get { key }).await;
                 found.map(|found| found.entry.map_or(0, |entry| entry.revision))
             }
+            Operation::Scan(start, end) => scan(channel, Scan { start, end }).await,
             other => return Err(format!("not asked in plain calls: {other:?}")),
         };
         revision.map_err(|status| status.to_string())
@@ -97,4 +114,19 @@ struct Entry {
     value: Bytes,
     #[prost(uint64, tag = "2")]
     revision: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Scan {
+    #[prost(bytes = "bytes", tag = "2")]
+    start: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    end: Bytes,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct ScanResponse {
+    /// A pair has the same key and value fields as a put.
+    #[prost(message, repeated, tag = "1")]
+    pairs: Vec<Put>,
 }

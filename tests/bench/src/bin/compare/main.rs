@@ -42,7 +42,7 @@ struct CommandLine {
     /// Systems to measure [default: etcd,distkv; with --table also grpc]
     #[arg(long, value_enum, value_delimiter = ',')]
     systems: Vec<System>,
-    /// How often each workload is measured
+    /// How often each workload is measured on a new cluster
     #[arg(long, default_value_t = 1)]
     rounds: usize,
     /// File to write the results to

@@ -39,6 +39,9 @@ pub struct Plan {
     /// Seconds for which it runs before that
     #[arg(long, default_value_t = 1.0)]
     pub warm_up: f64,
+    /// Runs of each load on the same cluster; the result is their median
+    #[arg(long, default_value_t = 1)]
+    pub runs: usize,
     /// Keys there are
     #[arg(long, default_value_t = 100_000)]
     pub keys: u64,
@@ -85,11 +88,13 @@ impl Plan {
                     figures.push(figure);
                     rate
                 };
-                for &in_flight in &self.in_flight {
-                    measure(Pace::InFlight(in_flight));
-                }
-                for &clients in &self.clients {
-                    measure(Pace::Clients(clients));
+                for _ in 0..self.runs {
+                    for &in_flight in &self.in_flight {
+                        measure(Pace::InFlight(in_flight));
+                    }
+                    for &clients in &self.clients {
+                        measure(Pace::Clients(clients));
+                    }
                 }
                 if let Some(mut rate) = self.from_rate
                     && ["puts", "gets"].contains(&workload.name)

@@ -38,7 +38,8 @@ pub fn rows(selected: &[System], plan: &Plan, runtime: &Runtime) -> Vec<Figure> 
         let workload = Workload::named(name);
         for &system in systems.iter().filter(|system| selected.contains(system)) {
             let deployment = Deployment::start(system, workload, plan, runtime);
-            figures.push(deployment.measure(workload, plan.load(workload, pace)));
+            let load = plan.load(workload, pace);
+            figures.extend((0..plan.runs).map(|_| deployment.measure(workload, load)));
             deployment.stop();
         }
     }
@@ -54,8 +55,9 @@ pub fn headline(systems: &[System], plan: &Plan, runtime: &Runtime) -> Vec<Figur
         // Reads cause no background work that a long run would have to include.
         let mut reads = plan.load(gets, InFlight(256));
         reads.span /= 5;
-        figures.push(deployment.measure(gets, reads));
-        figures.push(deployment.measure(puts, plan.load(puts, InFlight(256))));
+        for (workload, load) in [(gets, reads), (puts, plan.load(puts, InFlight(256)))] {
+            figures.extend((0..plan.runs).map(|_| deployment.measure(workload, load)));
+        }
         deployment.stop();
     }
     figures

@@ -63,7 +63,7 @@ pub const WORKLOADS: &[Workload] = &[
     load("swaps", Work::Swaps, BOTH),
     load("commits", Work::Commits, BOTH),
     load("transfers", Work::Transfers, BOTH),
-    load("scans", Work::Scans, BOTH),
+    load("scans", Work::Scans, &[System::Distkv, System::Grpc, System::Etcd]),
     Workload { grouped: true, ..load("group-commits", Work::Commits, BOTH) },
     Workload { grouped: true, ..load("group-transfers", Work::Transfers, BOTH) },
     Workload { grouped: true, ..load("group-scans", Work::Scans, BOTH) },
