@@ -356,7 +356,7 @@ STEP_curves := --systems etcd,distkv,grpc --loads puts,gets --seconds 2 --warm-u
 STEP_failover := --kills 10
 STEP_growth := --growth --growth-sizes 4 --seconds 2
 bench: STEPS ?= headline table curves failover growth
-bench: $(BINARY) .venv/.plots ## compare with etcd 3.6 or newer (ETCD_BIN or PATH) and write docs/benchmarks.md (25 minutes); STEPS=name repeats one step
+bench: $(BINARY) .venv/.plots ## compare with etcd 3.6 or newer (ETCD_BIN or PATH) and write docs/benchmarks.md (32 minutes); STEPS=name repeats one step
 	@$(foreach step,$(STEPS),$(COMPARE) --publish $(or $(STEP_$(step)),$(error unknown step: $(step))) --json dist/bench/$(step).json;)
 	.venv/bin/python tests/bench/report.py docs/benchmarks.md dist/bench
 
