@@ -421,7 +421,7 @@ bench-limits: $(BINARY) ## measure gRPC, replication and RocksDB alone, as limit
 	$(COMPARE) --rounds 3 --limits rocks-gets --keys 10000000 --warm-up 3
 
 bench-large: SYSTEMS ?= distkv,etcd
-bench-large: $(BINARY) ## compare gets on 10 million keys with etcd's (ETCD_BIN or PATH; 17 minutes, 18 GiB of disk): SYSTEMS=distkv,etcd
+bench-large: $(BINARY) ## compare gets on 10 million keys with etcd's (ETCD_BIN or PATH; 20 minutes, 18 GiB of disk): SYSTEMS=distkv,etcd
 	$(COMPARE) --systems $(SYSTEMS) --loads gets --keys 10000000 --in-flight 256 --warm-up 35 --runs 3
 
 bench-queues: $(BINARY) ## check the targets for 8 consumers, and for claims with a million jobs waiting or done (2 minutes)
