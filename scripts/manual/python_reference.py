@@ -10,6 +10,8 @@ from sphinx import addnodes
 from sphinx.application import Sphinx
 
 PARAMETER = re.compile(r"^([a-z_]+(?:, [a-z_]+)*): ", re.MULTILINE)
+# AutoAPI names a base class of the same module without that module.
+PRIVATE_BASE = re.compile(r"distkv\._|_|\w+Base$")
 
 
 def link_public_classes(app: Sphinx, doctree: document) -> None:
@@ -50,6 +52,8 @@ def add_context(app: Sphinx, what: str, name: str, _object: object, _options: ob
 def skip_member(_app: Sphinx, what: str, name: str, member: Any, skip: bool, _options: object) -> bool:
     if name.startswith("distkv.contrib.") and what in {"attribute", "method", "property"}:
         return True  # The frameworks document them.
+    if what == "class":
+        member.bases = [base for base in member.bases if not PRIVATE_BASE.match(base)]
     if what == "attribute":
         # Each exception class gets its own values at import, so the defaults in the source would be wrong.
         member.value = None if "Error." in name else member.value

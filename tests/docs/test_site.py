@@ -34,6 +34,10 @@ def test_the_manual_builds_with_the_python_reference(tmp_path):
     assert "The keywords of settings are in" in pages["Node"]
     assert "maybe_applied: bool" in pages["TimeoutError"]
     assert "False" not in pages["TimeoutError"]
+    assert "Bases: Plan" in pages["ScalingPlan"]
+    assert "MutableMapping" in pages["Client"]
+    for page in ["Mutex", "aio/Client", "aio/Lock"]:
+        assert "Bases:" not in (tmp_path / f"api/python/distkv/{page}.html").read_text()
 
 
 def test_linked_sources_become_pages_and_code_has_no_links(small_site, tmp_path):
