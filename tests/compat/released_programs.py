@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import distkv
-from builds import Release
+from builds import Release, since
 from processes import TIMEOUT, run, spawn, wait_until
 
 # Conformance scripts mostly wait for timers, so more processes than cores still save time.
@@ -50,7 +50,25 @@ def check_conformance(release: Release, directory: Path, *runner: object, **opti
     assert set(re.findall(r"^(?:ok|skipped) (\w+)", output, re.MULTILINE)) == set(names), output
 
 
-def check_worker(language: str, directory: Path, *worker: object, **options: Any) -> None:
+def give_jobs_as_keys(client: distkv.Client, language: str) -> None:
+    client.put_many({f"job/{index}": "open" for index in range(3)})
+    client.put("start", "now")
+    done = [f"done by {language}".encode()] * 3
+    wait_until(lambda: [value for _, value in client.scan(prefix="job/")] == done, f"the {language} worker's jobs")
+    # Workers of the first release wait for "start", and those of the second run until "stop".
+    client.put("stop", "now")
+
+
+def give_queued_jobs(client: distkv.Client, language: str) -> None:
+    queue = client.queue("jobs")
+    for index in range(3):
+        queue.put(str(index))
+    done = [language.encode()] * 3
+    wait_until(lambda: [value for _, value in client.scan(prefix="done/")] == done, f"the {language} worker's jobs")
+    queue.put("stop")
+
+
+def check_worker(release: Release, language: str, directory: Path, *worker: object, **options: Any) -> None:
     """Has a worker of examples/polyglot complete three jobs."""
     log = directory / "worker.log"
     with (
@@ -65,12 +83,8 @@ def check_worker(language: str, directory: Path, *worker: object, **options: Any
             return match
 
         with distkv.connect(wait_for_output(r"listen=(\S+) ")[1], timeout=60) as client:
-            client.put_many({f"job/{index}": "open" for index in range(3)})
-            client.put("start", "now")
-            done = [f"done by {language}".encode()] * 3
-            wait_until(lambda: [value for _, value in client.scan(prefix="job/")] == done, f"the jobs of {log}")
-            # Workers of the first release wait for "start", and later ones run until "stop".
-            client.put("stop", "now")
+            give_jobs = give_queued_jobs if release.commit in since("0ac056ba") else give_jobs_as_keys
+            give_jobs(client, language)
             wait_for_output(re.escape(f"{language} did 3 jobs"))
         process.communicate(timeout=TIMEOUT)
         assert process.returncode == 0, log.read_text()

@@ -13,7 +13,7 @@ RUNNERS = {
     "c": ("bindings/c/tests/conformance/*.c", "libcjson"),
     "cpp": ("bindings/c/tests/cpp/conformance/main.cpp", "nlohmann_json"),
 }
-# Two released tests assert that the next API version is refused, which any addition to the ABI makes false.
+# Some released tests assert that the next API version is refused, which any addition to the ABI makes false.
 # They are compiled with a version that no library has. One asserts that a scan with a prefix and a start is refused.
 # One asserts that calls refuse a TTL or lease. It now checks only the options that each still does not support.
 REFUSED = "EXPECT(invalid, option, "
@@ -74,7 +74,7 @@ def test_documented_programs_run(release: Release, tmp_path: Path, subtests: pyt
 
 def test_worker_runs(release: Release, tmp_path: Path) -> None:
     worker = compile_native(release, [release.source / "examples/polyglot/worker.cpp"])
-    check_worker("C++", tmp_path, worker, env=loader_environment(NEW_LIBRARY, tmp_path))
+    check_worker(release, "C++", tmp_path, worker, env=loader_environment(NEW_LIBRARY, tmp_path))
     assert loaded_libraries(tmp_path) == {NEW_LIBRARY}
 
 

@@ -8,7 +8,7 @@ import pytest
 from builds import NEW_BINARY, Release
 from cli_help import interface, recorded_interface
 from nodes import Cluster, certificates, free_address
-from processes import run_unchecked
+from processes import run, run_unchecked
 
 
 def test_commands_and_flags_exist(release: Release) -> None:
@@ -23,6 +23,8 @@ def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path)
     with Cluster(tmp_path, 1) as cluster:
         node = cluster.nodes[0]
         tls = certificates(NEW_BINARY, tmp_path / "certs", node.address) / "node"
+        run(NEW_BINARY, "certs", "revoke", "alice", "--ca=ca", cwd=tls.parent)
+        (tmp_path / "identities.json").write_text('{"URI:spiffe://example.org/shop": "shop"}')
         known = {
             "listen": node.address,
             "advertise": node.address,
@@ -52,6 +54,8 @@ def test_serve_accepts_all_settings(release: Release, form: str, tmp_path: Path)
             "tls_ca": str(tls / "ca.crt"),
             "tls_cert": str(tls / "tls.crt"),
             "tls_key": str(tls / "tls.key"),
+            "tls_crl": str(tls.parent / "ca/ca.crl"),
+            "tls_identities": str(tmp_path / "identities.json"),
             "allow_plaintext": True,
             "same_user_only": False,
             "http_listen": free_address(),

@@ -4,7 +4,9 @@ import json
 import signal
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
+import distkv
 import pytest
 from builds import NEW_BINARY, Release, since
 from cli_help import interface, recorded_interface
@@ -37,7 +39,7 @@ DATA_COMMANDS = [
 ]
 FAILING_COMMANDS = ["get absent", "put a 3 --if-absent", "delete a --if-revision 99", "load absent", "get --unknown"]
 # Added by e09bf78.
-LATER_DATA_COMMANDS = [
+SECOND_DATA_COMMANDS = [
     "get b --raw",
     "commit --if-absent c --if-empty-prefix none/ --if-empty-range x y --put c 1 --put d 2 --delete b",
     "increment c 5",
@@ -54,7 +56,18 @@ LATER_DATA_COMMANDS = [
     "lock job --ttl 30 -- echo held",
     "dump --format tsv",
 ]
-LATER_FAILING_COMMANDS = ["commit --if-absent c --put c 1", "increment binary", "ttl absent", "lock job -- false"]
+SECOND_FAILING_COMMANDS = ["commit --if-absent c --put c 1", "increment binary", "ttl absent", "lock job -- false"]
+# Added by 0ac056ba.
+THIRD_DATA_COMMANDS = [
+    "increment hits --ttl 1h",
+    "increment hits --keep-ttl=true --json",
+    "delete-prefix hits --keep-locks --json",
+    "lock job --label nightly -- echo held",
+    "colocate order/ --segments 1 --json",
+    "colocations",
+    "queue stats mail --json",
+]
+THIRD_FAILING_COMMANDS = ["colocate order/ --segments 2", "queue run mail --try -- true", "break-lock absent"]
 
 Observations = dict[str, set[str]]
 
@@ -72,20 +85,28 @@ def json_schema(value: object, path: str = "") -> Iterator[str]:
             yield from json_schema(item, f"{path}[]")
 
 
+def with_flags(command: str, *flags: str) -> list[str]:
+    """Splits a command, and adds flags before the program that it runs, if any."""
+    own, separator, program = command.partition(" -- ")
+    return [*own.split(), *flags, *(separator + program).split()]
+
+
 def observe_data_commands(release: Release, client: Path, server: Path, directory: Path) -> Observations:
     observed = {}
     commands = DATA_COMMANDS + FAILING_COMMANDS
     if release.commit in since("e09bf78"):
-        commands += LATER_DATA_COMMANDS + LATER_FAILING_COMMANDS
+        commands += SECOND_DATA_COMMANDS + SECOND_FAILING_COMMANDS
+    if release.commit in since("0ac056ba"):
+        commands += THIRD_DATA_COMMANDS + THIRD_FAILING_COMMANDS
+    succeeding = DATA_COMMANDS + SECOND_DATA_COMMANDS + THIRD_DATA_COMMANDS
     with Cluster(directory, 1) as cluster:
         cluster.bootstrap(server)
         (directory / "input.tsv").write_text("binary\t\\xff\\t\n\\xfe\tvalue\n")
         (directory / "input.csv").write_text('name,id\n"Lovelace, Ada",user/1\n')
         for command in commands:
-            name, *rest = command.split()
-            arguments = [name, "--endpoints", cluster.endpoints, "--timeout=60", *rest]
+            arguments = with_flags(command, "--endpoints", cluster.endpoints, "--timeout=60")
             result = run_unchecked(client, *arguments, cwd=directory, stdin="from stdin")
-            assert (result.returncode == 0) == (command in DATA_COMMANDS + LATER_DATA_COMMANDS), result
+            assert (result.returncode == 0) == (command in succeeding), result
             observed[command] = {f"exit code {result.returncode}"}
             if "--json" in command:
                 objects = result.stdout.splitlines() if command.startswith("scan") else [result.stdout]
@@ -168,11 +189,76 @@ def observe_tls_node(client: Path, server: Path, directory: Path) -> Observation
     return observed
 
 
+def observe_queue_commands(client: Path, server: Path, directory: Path) -> Observations:
+    observed = {}
+    with Cluster(directory, 1) as cluster:
+        cluster.bootstrap(server)
+        job = json.loads(cluster.cli(client, "queue", "put", "mail", "first", "--json"))["id"]
+        delayed = cluster.cli(client, "queue", "put", "mail", "later", "--delay=1h").strip()
+        for command, succeeds in [
+            ("queue run mail --wait=60 --max-attempts=1 -- false", False),
+            ("queue dead mail", True),
+            ("queue dead mail --limit=1 --json", True),
+            ("queue requeue mail JOB --json", True),
+            ("queue run mail --wait=60 --ttl=60 -- cat", True),
+            ("queue delete mail DELAYED --json", True),
+        ]:
+            line = command.replace("JOB", job).replace("DELAYED", delayed)
+            result = run_unchecked(client, *with_flags(line, "--endpoints", cluster.endpoints, "--timeout=60"))
+            assert (result.returncode == 0) == succeeds, result
+            # Ids are random.
+            output = result.stdout.replace(job, "JOB")
+            items = map(str, json.loads(output).items()) if "--json" in command else [output]
+            observed[command] = {f"exit code {result.returncode}", *items}
+    return observed
+
+
+def observe_incident_commands(client: Path, server: Path, directory: Path) -> Observations:
+    """Runs the commands that find and limit a client, while one holds a lease and a lock."""
+    observed = {}
+    with Cluster(directory, 1) as cluster:
+        node = cluster.nodes[0]
+        certs = certificates(client, directory / "certs", node.address)
+        node.start(server, f"--tls-dir={certs / 'node'}", "--partitions=2")
+        node.wait_ready()
+        connection = ("--endpoints", node.address, "--timeout=60", f"--tls-dir={certs / 'root'}")
+
+        def call(command: str, *arguments: str) -> str:
+            return run(client, *command.split(), *arguments, *connection, cwd=directory)
+
+        def record(command: str, *arguments: str) -> Any:
+            output = json.loads(call(command, *arguments, "--json"))
+            observed[f"incident: {command}"] = set(json_schema(output))
+            return output
+
+        for command in ("colocate app/ --segments=1", "put app/1/key value", "backup b", "user add alice"):
+            call(command)
+        call("quota rate alice 100")
+        call("quota size logs/ 1GiB")
+        for command in ("colocations", "quota list", "du", "compact", "restore b --prefix=app/ --overwrite"):
+            record(command)
+        # Whether the lists have rows depends on what is sampled.
+        observed["top"] = set(json.loads(call("top --for=0.1 --json")))
+        with distkv.connect(node.address, tls_dir=certs / "root", timeout=60) as holder:
+            with holder.lease(600) as lease:
+                holder.put("worker", "up", lease=lease)
+                record("revoke-leases", record("leases")["leases"][0]["id"])
+            with holder.lock("job", ttl=600, label="nightly"):
+                record("locks")
+                record("break-lock job")
+            record("disconnect", record("clients")["connections"][0]["client"])
+        run(client, "certs", "revoke", "alice", "--ca=ca", cwd=certs)
+    return observed
+
+
 def observe(release: Release, client: Path, server: Path, directory: Path) -> Observations:
     observed = observe_data_commands(release, client, server, directory / "data")
     observed |= observe_admin_commands(release, client, server, directory / "admin")
     if release.commit in since("e09bf78"):
         observed |= observe_tls_node(client, server, directory / "tls")
+    if release.commit in since("0ac056ba"):
+        observed |= observe_queue_commands(client, server, directory / "queues")
+        observed |= observe_incident_commands(client, server, directory / "incidents")
     return observed
 
 

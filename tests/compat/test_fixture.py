@@ -9,6 +9,7 @@ from pathlib import Path
 import distkv
 import pytest
 from builds import NEW_BINARY
+from distkv.contrib.django import Cache
 from nodes import Cluster
 from processes import run
 
@@ -17,7 +18,10 @@ from processes import run
 FIXTURES = {
     "format-1.tar.xz": (2802, "ac374ca0c6aec2d0977b2d41658815aefc0b7a80400ac953760a2447d965a66f"),
     "level-6.tar.xz": (1591, "4f0844afdd4286a3e8ab42d021e96665a407b335469fd1726e929985b7cc9109"),
+    "level-10.tar.xz": (1002, "01650896f2c493a765d100b5c6ab539aa580adaec8b295f04e47ed9a1e28171f"),
 }
+# The prefixes that a digest covers, if not all keys. Jobs and cache entries are checked through their own APIs.
+PREFIXES = {"level-10.tar.xz": ("plain/", "user/")}
 
 
 @contextmanager
@@ -31,6 +35,20 @@ def opened(archive: str, directory: Path) -> Iterator[distkv.Client]:
             yield client
 
 
+def pairs(client: distkv.Client, archive: str) -> list[tuple[bytes, bytes]]:
+    return [pair for prefix in PREFIXES.get(archive, [""]) for pair in client.scan(prefix=prefix)]
+
+
+def take_jobs(queue: distkv.Queue) -> list[tuple[bytes, int]]:
+    """Acknowledges the ready jobs, and returns their values and attempts."""
+    taken = []
+    for _ in range(queue.stats().ready):
+        job = queue.claim(timeout=60)
+        taken.append((job.value, job.attempts))
+        job.ack()
+    return taken
+
+
 def keys_with_ttl(client: distkv.Client) -> set[bytes]:
     remaining = {key: seconds for key, _ in client.scan() if (seconds := client.ttl(key).remaining) is not None}
     # The fixture's TTLs are decades long.
@@ -42,7 +60,7 @@ def keys_with_ttl(client: distkv.Client) -> set[bytes]:
 def test_fixture_opens_with_all_data(archive: str, tmp_path: Path) -> None:
     with opened(archive, tmp_path) as client:
         rows = []
-        for key, value in client.scan():
+        for key, value in pairs(client, archive):
             entry = client.get_entry(key)
             assert entry is not None, key
             assert entry.value == value, key
@@ -67,5 +85,31 @@ def test_level_6_keeps_ttls_cursor_fencing_token_and_backup(tmp_path: Path) -> N
 
         with client.watch(prefix="config/", cursor=saved["cursor"]) as watch:
             assert {watch.next(timeout=60).key for _ in range(20)} == {b"config/%d" % index for index in range(20)}
+        with client.lock("job", timeout=60) as lock:
+            assert lock.token > saved["token"]
+
+
+def test_level_10_keeps_key_groups_jobs_quota_cache_and_backup(tmp_path: Path) -> None:
+    archive = "level-10.tar.xz"
+    jobs = [(b"tried", 2)] + [(b"job %d" % index, 1) for index in range(10)]
+    with opened(archive, tmp_path) as client:
+        saved = json.loads((tmp_path / "expected.json").read_text())
+        distkv.restore(tmp_path / "store.backup", tmp_path / "restored")
+        with distkv.open(tmp_path / "restored") as restored:
+            assert pairs(restored, archive) == pairs(client, archive)
+            assert take_jobs(client.queue("mail")) == jobs
+            assert sorted(take_jobs(restored.queue("mail"))) == sorted(jobs)
+            for store in (client, restored):
+                assert [(rule.prefix, rule.segments) for rule in store.colocations()] == [(b"user/", 1)]
+                assert store.ttl("plain/counter").remaining > 1e8
+                assert store.queue("mail").stats().delayed == 1
+                assert [job.value for job in store.queue("mail").dead()] == [b"dead"]
+                cache = Cache(store, {})
+                assert (cache.get("cart/1"), cache.incr("n")) == ({"items": [1, 2]}, 42)
+
+        quotas = run(NEW_BINARY, "quota", "list", "--json", "--endpoints", client.status().address, "--timeout=60")
+        assert [quota["prefix"] for quota in json.loads(quotas)["sizes"]] == ["logs/"]
+        with client.watch(prefix="user/7/", cursor=saved["cursor"]) as watch:
+            assert watch.next(timeout=60).key == b"user/7/new"
         with client.lock("job", timeout=60) as lock:
             assert lock.token > saved["token"]

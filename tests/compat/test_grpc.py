@@ -8,8 +8,28 @@ from builds import NEW_BINARY, ROOT, Release
 from nodes import Cluster
 from processes import require, run, spawn, wait_until
 
+QUEUE = b"\x0a\x04mail"
+# The frame of an empty message.
+EMPTY = b"\0\0\0\0\0"
+
+
+def claim(responses: dict[str, bytes]) -> bytes:
+    """The first field of the last ClaimResponse. Requests have the claim in the same field."""
+    return responses["Claim"][: 2 + responses["Claim"][1]]
+
+
+def job(responses: dict[str, bytes]) -> bytes:
+    """A JobRequest with the id from the last EnqueueResponse."""
+    return QUEUE + b"\x12" + responses["Enqueue"][1:34]
+
+
+def lease(responses: dict[str, bytes]) -> bytes:
+    """The response of GrantLease. Requests have the id in the same field."""
+    return responses["GrantLease"]
+
+
 # Route, encoded request, and bytes that the response must contain. The calls are made in this order.
-# A request of None repeats the previous response, which has the id of a lease in the same field.
+# A request may be a function of the last response of each method.
 CALLS = [
     ("distkv.v1.Kv/Put", b"\x0a\x03key\x12\x05value", b"\x08\x01"),
     ("distkv.v1.Kv/Get", b"\x0a\x03key", b"\x0a\x05value\x10\x01"),
@@ -26,16 +46,34 @@ CALLS = [
     ("distkv.v1.Coordination/SetTtl", b"\x0a\x03key\x10\xff\xff\xbf\xff\x01", b"\x08\x01"),
     ("distkv.v1.Coordination/GetTtl", b"\x0a\x03key", b"\xff\x01"),
     ("distkv.v1.Coordination/Watch", b"\x0a\x03key\x18\x01", b"\x0a\x03key\x12\x05value"),
+    ("distkv.v1.Coordination/WriteKeepingTtl", b"\x12\x08\x0a\x03key\x12\x015", b"\x0a\x04\x0a\x02\x08"),
+    ("distkv.v1.Coordination/IncrementKeepingTtl", b"\x0a\x03key\x10\x04", b"\x08\x0e"),
+    ("distkv.v1.Coordination/GetTtl", b"\x0a\x03key", b"\xff\x01"),
     ("distkv.v1.Coordination/GrantLease", b"\x08\xe0\xd4\x03", b"\x10\xe0\xd4\x03"),
-    ("distkv.v1.Coordination/RenewLease", None, b"\x10\xe0\xd4\x03"),
-    ("distkv.v1.Coordination/RevokeLease", None, b"\0\0\0\0\0"),
+    ("distkv.v1.Coordination/RenewLease", lease, b"\x10\xe0\xd4\x03"),
+    ("distkv.v1.Coordination/RevokeLease", lease, EMPTY),
     ("distkv.v1.Coordination/Lock", b"\x0a\x03job\x20\xe0\xd4\x03", b"job"),
+    ("distkv.v1.Cluster/Colocate", b"\x0a\x05user/\x10\x01", EMPTY),
+    ("distkv.v1.Cluster/ListColocations", b"", b"\x0a\x05user/\x10\x01"),
+    ("distkv.v1.Queues/Enqueue", QUEUE + b"\x12\x05first", b"\x0a\x20"),
+    # Only one attempt is allowed, so Retry moves the job to the dead-letter list.
+    ("distkv.v1.Queues/Claim", QUEUE + b"\x18\x90\x4e\x20\x01", b"\x12\x05first"),
+    ("distkv.v1.Queues/RenewClaim", claim, EMPTY),
+    ("distkv.v1.Queues/Retry", claim, EMPTY),
+    ("distkv.v1.Queues/GetQueueStats", QUEUE, b"\x20\x01"),
+    ("distkv.v1.Queues/ListDeadJobs", QUEUE, b"\x12\x05first\x18\x01"),
+    ("distkv.v1.Queues/RequeueJob", job, b"\x08\x01"),
+    ("distkv.v1.Queues/DeleteJob", job, b"\x08\x01"),
+    ("distkv.v1.Queues/CommitJobs", b"\x32\x0e" + QUEUE + b"\x12\x06second", b"\x12\x20"),
+    ("distkv.v1.Queues/Claim", QUEUE + b"\x18\x90\x4e", b"\x12\x06second"),
+    ("distkv.v1.Queues/Ack", claim, EMPTY),
     ("distkv.v1.Cluster/GetStatus", b"", b"\x30\x04\x38\x03"),
     ("distkv.v1.Cluster/Describe", b"", b'"partitions":4'),
     ("distkv.v1.Cluster/Routes", b"", b"\x10\x04"),
     ("distkv.v1.Cluster/Plan", b"", b'"moves":'),
     ("distkv.v1.Cluster/Manage", b"\x22\x02\x08\x07", b'"moves_per_node":7'),
     ("grpc.health.v1.Health/Check", b"", b"\x08\x01"),
+    ("grpc.health.v1.Health/Check", b"\x0a\x07serving", b"\x08\x01"),
     ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", b"\x3a\x00", b"distkv.v1.Kv"),
     ("grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", b"\x3a\x00", b"distkv.v1.Kv"),
 ]
@@ -76,7 +114,7 @@ def test_public_routes_respond(release: Release, tmp_path: Path) -> None:
     assert {"/".join(route) for route in promised} <= {route for route, _, _ in CALLS}, "add the route to CALLS"
     with Cluster(tmp_path, 1) as cluster:
         cluster.bootstrap(NEW_BINARY)
-        previous = b""
+        responses: dict[str, bytes] = {}
         for route, request, expected in CALLS:
-            message = previous if request is None else request
-            previous = check_call(cluster.endpoints, route, message, expected, tmp_path)
+            message = request(responses) if callable(request) else request
+            responses[route.split("/")[1]] = check_call(cluster.endpoints, route, message, expected, tmp_path)

@@ -26,6 +26,9 @@ def test_routes_respond(release: Release, tmp_path: Path) -> None:
         cluster.nodes[0].wait_ready()
         wait_until(lambda: get(address, "/readyz")[0] == 200, "/readyz")
         assert get(address, "/livez")[0] == 200
+        if release.commit in since("0ac056ba"):
+            for route in ("/servez", "/", "/status.json"):
+                assert get(address, route)[0] == 200, route
         status, metrics = get(address, "/metrics")
         assert status == 200
     manual = (release.source / "docs/monitoring.md").read_text()

@@ -1,9 +1,10 @@
-"""Releases that do not know key groups use grouped keys correctly, or fail explicitly."""
+"""Released clients use grouped keys correctly. Those that do not know key groups may fail explicitly instead."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import distkv
 import pytest
 from builds import NEW_BINARY, Release, since
 from native import compile_native, loaded_libraries, loader_environment
@@ -15,6 +16,7 @@ ENQUEUE = ("queue", "put", "mail", "value")
 
 # The only release that has watches and backups, but no key groups.
 second_release = pytest.mark.parametrize("release", ["e09bf78"], indirect=True)
+releases_with_key_groups = pytest.mark.parametrize("release", since("0ac056ba"), indirect=True)
 
 
 @pytest.fixture
@@ -119,3 +121,40 @@ def test_key_groups_and_queues_need_level_9(release: Release, tmp_path: Path) ->
         cluster.cli(NEW_BINARY, "upgrade", "finalize")
         for command in commands:
             run(NEW_BINARY, "--endpoints", cluster.endpoints, "--timeout=60", *command)
+
+
+@releases_with_key_groups
+def test_old_clients_watch_and_back_up_grouped_keys(release: Release, cluster: Cluster, tmp_path: Path) -> None:
+    cluster.cli(NEW_BINARY, *COLOCATE)
+    with watching(cluster, release.binary, "user/", tmp_path / "events"):
+        cluster.cli(NEW_BINARY, *ENQUEUE)
+    cluster.cli(NEW_BINARY, "put", "user/1/name", "Ada")
+    cluster.cli(release.binary, "backup", tmp_path / "backup")
+    distkv.restore(tmp_path / "backup", tmp_path / "restored")
+    with distkv.open(tmp_path / "restored") as restored:
+        assert [(rule.prefix, rule.segments) for rule in restored.colocations()] == [(b"user/", 1)]
+        assert list(restored.scan(prefix="user/1/")) == [(b"user/1/name", b"Ada")]
+        assert restored.queue("mail").stats().ready == 1
+
+
+@releases_with_key_groups
+def test_versions_share_key_groups_and_queues_during_an_upgrade(release: Release, tmp_path: Path) -> None:
+    with Cluster(tmp_path, 1) as cluster:
+
+        def exchange() -> None:
+            """Each client takes the job that the other has left, and leaves a new one."""
+            for binary in (NEW_BINARY, release.binary):
+                assert cluster.cli(binary, "scan", "--prefix=user/1/") == "user/1/name\tAda\n"
+                connection = ("--endpoints", cluster.endpoints, "--timeout=60")
+                assert run(binary, "queue", "run", "mail", "--wait=60", *connection, "--", "cat") == "value"
+                cluster.cli(binary, *ENQUEUE)
+
+        cluster.bootstrap(release.binary)
+        for command in (COLOCATE, ENQUEUE, ("put", "user/1/name", "Ada")):
+            cluster.cli(release.binary, *command)
+        exchange()
+        cluster.nodes[0].stop()
+        cluster.reopen(NEW_BINARY)
+        exchange()
+        cluster.cli(NEW_BINARY, "upgrade", "finalize")
+        exchange()

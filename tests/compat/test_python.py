@@ -24,7 +24,7 @@ def test_demo_runs(release: Release, tmp_path: Path) -> None:
 
 
 def test_worker_runs(release: Release, tmp_path: Path) -> None:
-    check_worker("Python", tmp_path, *PYTHON, release.source / "examples/polyglot/worker.py")
+    check_worker(release, "Python", tmp_path, *PYTHON, release.source / "examples/polyglot/worker.py")
 
 
 @pytest.mark.parametrize("release", since("e09bf78"), indirect=True)
@@ -36,7 +36,8 @@ def test_recipes_run(release: Release, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("release", "page"),
     [(commit, page) for commit in RELEASES for page in ("python/README.md", "docs/python.md")]
-    + [(commit, "docs/transactions.md") for commit in since("e09bf78")],
+    + [(commit, "docs/transactions.md") for commit in since("e09bf78")]
+    + [(commit, f"docs/{page}.md") for commit in since("0ac056ba") for page in ("keys", "queues", "frameworks")],
     indirect=["release"],
 )
 def test_documented_programs_run(release: Release, page: str, tmp_path: Path) -> None:

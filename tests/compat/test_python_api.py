@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from builds import Release, since
+from builds import RELEASES, Release, since
 from distkv import _settings
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
+
+ADAPTERS = ("cachelib", "django", "flask_caching", "langgraph", "limits")
 
 
 def exported_names(module: Path) -> Any:
@@ -77,7 +79,12 @@ def class_problems(old: ast.ClassDef, new: type, overridden: set[str]) -> Iterat
             yield from function_problems(name, node, new if member in {"__init__", "__new__"} else getattr(new, member))
 
 
-@pytest.mark.parametrize(("module_name", "file_name"), [("distkv", "__init__.py"), ("distkv.aio", "aio.py")])
+@pytest.mark.parametrize(
+    ("release", "module_name", "file_name"),
+    [(commit, *module) for commit in RELEASES for module in [("distkv", "__init__.py"), ("distkv.aio", "aio.py")]]
+    + [(commit, f"distkv.contrib.{name}", f"contrib/{name}.py") for commit in since("0ac056ba") for name in ADAPTERS],
+    indirect=["release"],
+)
 def test_names_and_parameters_exist(release: Release, module_name: str, file_name: str) -> None:
     file = release.source / "python/distkv" / file_name
     module = importlib.import_module(module_name)

@@ -62,8 +62,8 @@ def test_documented_program_runs(programs: Path, directory: Path) -> None:
     assert run(SWIFT, programs / "first", cwd=directory) == "Ada\n6 3\n6 5\n"
 
 
-def test_worker_runs(programs: Path, directory: Path) -> None:
-    check_worker("Swift", directory, SWIFT, programs / "worker")
+def test_worker_runs(release: Release, programs: Path, directory: Path) -> None:
+    check_worker(release, "Swift", directory, SWIFT, programs / "worker")
 
 
 def test_conformance_runner_passes(release: Release, programs: Path, directory: Path) -> None:

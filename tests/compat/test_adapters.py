@@ -1,0 +1,143 @@
+"""The new Python adapters read and update what those of a release stored.
+
+The adapters choose keys and encodings in pure Python, so the old ones run on the new extension module, without a build.
+"""
+
+import operator
+import sys
+import time
+from collections.abc import Iterator
+from datetime import date
+from importlib import import_module
+from types import ModuleType
+from typing import Annotated, TypedDict
+
+import distkv
+import flask
+import flask_caching
+import limits
+import pytest
+from builds import Release, since
+from django.conf import settings
+from django.test import override_settings
+from langgraph.graph import START, StateGraph
+from langgraph.types import Command, interrupt
+
+pytestmark = pytest.mark.parametrize("release", since("0ac056ba"), indirect=True)
+
+NEW = "distkv"
+# Slashes and percent signs are escaped, and keys of more than 1,024 bytes are hashed.
+PREFIX = "shop/100%"
+VALUES = {"cart/1%2F": {"items": [1, 2]}, "ü": date(2020, 2, 29), "k" * 1024: b"\0\xff", "k" * 1025: "long", "n": 41}
+
+
+@pytest.fixture
+def old(release: Release) -> str:
+    """The name of a package that has the release's Python modules."""
+    name = f"distkv_{release.commit}"
+    if name not in sys.modules:
+        sys.modules[name] = ModuleType(name)
+        sys.modules[name].__path__ = [str(release.source / "python/distkv")]
+        # The extension module raises the new package's errors.
+        for module in ("_native", "_errors"):
+            sys.modules[f"{name}.{module}"] = import_module(f"distkv.{module}")
+    return name
+
+
+@pytest.fixture
+def client() -> Iterator[distkv.Client]:
+    with distkv.Node(partitions=2) as node, node.client() as client:
+        yield client
+
+
+def adapters(old: str, name: str) -> list[ModuleType]:
+    """The old and the new module of an adapter."""
+    return [import_module(f"{package}.contrib.{name}") for package in (old, NEW)]
+
+
+@pytest.mark.filterwarnings("ignore::django.core.cache.CacheKeyWarning")
+@pytest.mark.parametrize("params", [{}, {"KEY_PREFIX": PREFIX, "VERSION": 2}], ids=["default", "prefix"])
+def test_django_cache(old: str, client: distkv.Client, params: dict[str, object]) -> None:
+    writer, reader = (module.Cache(client, params) for module in adapters(old, "django"))
+    writer.set_many(VALUES)
+    assert reader.get_many(VALUES) == VALUES
+    assert reader.incr("n") == 42
+    reader.clear()
+    assert client.count() == 0
+
+
+def test_django_session(old: str, client: distkv.Client) -> None:
+    def using(module: ModuleType) -> override_settings:
+        return override_settings(CACHES={"default": {"BACKEND": f"{module.__name__}.Cache", "LOCATION": client}})
+
+    if not settings.configured:
+        settings.configure()
+    writer, reader = adapters(old, "django")
+    with using(writer):
+        session = writer.SessionStore()
+        session["user"] = "ada"
+        session.save()
+    with using(reader):
+        assert reader.SessionStore(session.session_key)["user"] == "ada"
+
+
+@pytest.mark.parametrize("options", [{}, {"key_prefix": PREFIX}], ids=["default", "prefix"])
+def test_cachelib(old: str, client: distkv.Client, options: dict[str, str]) -> None:
+    writer, reader = (module.Cache(client, **options) for module in adapters(old, "cachelib"))
+    writer.set_many(VALUES)
+    writer.inc("hits", 5)
+    assert reader.get_dict(*VALUES) == VALUES
+    assert (reader.inc("n"), reader.inc("hits")) == (42, 6)
+    reader.clear()
+    assert client.count() == 0
+
+
+@pytest.mark.parametrize("options", [{}, {"CACHE_KEY_PREFIX": PREFIX}], ids=["default", "prefix"])
+def test_flask_caching(old: str, client: distkv.Client, options: dict[str, str]) -> None:
+    def cache(module: ModuleType) -> flask_caching.Cache:
+        config = {"CACHE_TYPE": f"{module.__name__}.Cache", "CACHE_DISTKV_LOCATION": client, **options}
+        return flask_caching.Cache(flask.Flask(__name__), config=config)
+
+    writer, reader = map(cache, adapters(old, "flask_caching"))
+    writer.set_many(VALUES)
+    assert reader.get_dict(*VALUES) == VALUES
+
+
+@pytest.mark.parametrize("strategy", ["fixed-window", "moving-window", "sliding-window-counter"])
+def test_limits(old: str, client: distkv.Client, strategy: str) -> None:
+    limiter, limit = limits.strategies.STRATEGIES[strategy], limits.parse("5/hour")
+    writer, reader = (limiter(module.Storage(client)) for module in adapters(old, "limits"))
+    assert writer.hit(limit, "ada")
+    assert writer.hit(limit, "ada", cost=3)
+    stats = reader.get_window_stats(limit, "ada")
+    assert stats.remaining == 1
+    assert stats.reset_time == pytest.approx(time.time() + 3600, abs=600)
+    assert [reader.hit(limit, "ada") for _ in range(2)] == [True, False]
+
+
+class State(TypedDict):
+    steps: Annotated[list[str], operator.add]
+
+
+def test_langgraph_resumes_an_interrupted_run(old: str, client: distkv.Client) -> None:
+    graph = StateGraph(State)
+    graph.add_node("draft", lambda state: {"steps": ["drafted"]})
+    graph.add_node("review", lambda state: {"steps": [interrupt("approve?")]})
+    graph.add_edge(START, "draft")
+    graph.add_edge("draft", "review")
+    writer, reader = (module.DistkvSaver(client) for module in adapters(old, "langgraph"))
+    config = {"configurable": {"thread_id": "order/100%"}}
+    graph.compile(writer).invoke({"steps": ["asked"]}, config)
+    history = list(writer.list(config))
+    assert history[0].pending_writes
+    assert list(reader.list(config)) == history
+    resumed = graph.compile(reader).invoke(Command(resume="approved"), config)
+    assert resumed == {"steps": ["asked", "drafted", "approved"]}
+
+
+def test_json_map(old: str, client: distkv.Client) -> None:
+    values = {"a/ü%": {"name": "Zoë\n", "tags": [True, None, 1.5, 2**70]}, "n": 41}
+    import_module(f"{old}._json_map").JsonMap(client, "users/").update(values)
+    reader = distkv.JsonMap(client, "users/")
+    assert dict(reader) == values
+    assert reader.modify("n", lambda number: number + 1) == 42
