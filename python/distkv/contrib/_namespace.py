@@ -8,6 +8,8 @@ from typing import Any, TypeAlias
 
 import distkv
 
+from ._member import Starter, is_member
+
 Location: TypeAlias = str | os.PathLike[str] | Sequence[str] | distkv.Client
 
 _LONGEST_KEY = 1024
@@ -16,6 +18,7 @@ _CONNECT_WAIT = 1.0
 
 _clients: dict[object, distkv.Client] = {}
 _connecting: "dict[object, threading.RLock]" = {}
+_starters: dict[object, Starter] = {}
 
 
 def escape(text: str) -> bytes:
@@ -29,7 +32,11 @@ def unescape(segment: bytes) -> str:
 
 
 class Namespace:
-    """The keys under `ADAPTER/NAME/`. It connects on first use, so a program can start while its cluster is down."""
+    """The keys under `ADAPTER/NAME/`.
+
+    It connects on first use, or in the background if the location makes this process a cluster member. Either way, a
+    program can start while its cluster is down.
+    """
 
     def __init__(self, location: Location, adapter: str, name: str, settings: Mapping[str, Any]) -> None:
         if not isinstance(name, str):
@@ -39,6 +46,23 @@ class Namespace:
         self._settings = dict(settings)
         # It may hold a token, so it is never a local variable: error reports show those.
         self._identity = (self._location, *sorted(settings.items()))
+        self.started_member = self._start_member()
+
+    def _start_member(self) -> bool:
+        """Starts the location's member, if it has one. Returns whether this call was the one to do so."""
+        if not is_member(self._location) or self._identity in _clients:
+            return False
+        starter = Starter(self._connect)
+        if _starters.setdefault((os.getpid(), self._identity), starter) is not starter:
+            return False
+        starter.start()
+        return True
+
+    def _connect(self) -> None:
+        if not isinstance(self._location, distkv.Client) and self._identity not in _clients:
+            client = distkv.connect(self._location, **self._settings)
+            if _clients.setdefault(self._identity, client) is not client:
+                client.close()
 
     @property
     def client(self) -> distkv.Client:
@@ -46,14 +70,15 @@ class Namespace:
         if isinstance(self._location, distkv.Client):
             return self._location
         if self._identity not in _clients:
+            # A member is opened only once: closing a surplus client could stop the node.
+            self._start_member()
+            if starter := _starters.get((os.getpid(), self._identity)):
+                starter.wait()
             # A forked child needs its own lock: a thread that it does not have may hold the parent's.
             lock = _connecting.setdefault((os.getpid(), self._identity), threading.RLock())
             locked = lock.acquire(timeout=_CONNECT_WAIT)
             try:
-                if self._identity not in _clients:
-                    client = distkv.connect(self._location, **self._settings)
-                    if _clients.setdefault(self._identity, client) is not client:
-                        client.close()
+                self._connect()
             finally:
                 if locked:
                     lock.release()

@@ -2,21 +2,38 @@
 
 CACHES = {"default": {"BACKEND": "distkv.contrib.django.Cache", "LOCATION": "/var/lib/site/cache"}}
 SESSION_ENGINE = "distkv.contrib.django"
+INSTALLED_APPS += ["distkv.contrib.django.MemberConfig"]  # if LOCATION has network settings
 """
 
+import logging
 import pickle
 from collections.abc import Iterable
 from typing import Any
 
 from asgiref.sync import sync_to_async
+from django.apps import AppConfig, apps
 from django.contrib.sessions.backends import cache as cache_sessions
+from django.core.cache import caches
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 
 from ._cache import CacheStore
+from ._member import is_member
 from ._namespace import Location
 
-__all__ = ["Cache", "SessionStore"]
+__all__ = ["Cache", "MemberConfig", "SessionStore"]
+
+
+class MemberConfig(AppConfig):
+    """Starts the cluster members in `CACHES` with Django, which otherwise creates a cache when a request uses it."""
+
+    name = "distkv.contrib.django"
+    label = "distkv"
+
+    def ready(self) -> None:
+        for alias in caches:
+            if is_member(caches.settings[alias].get("LOCATION")):
+                caches.create_connection(alias)
 
 
 class Cache(BaseCache):
@@ -32,6 +49,11 @@ class Cache(BaseCache):
         elif {"MAX_ENTRIES", "CULL_FREQUENCY"} & options.keys():
             self._problem = "distkv evicts nothing: remove MAX_ENTRIES and CULL_FREQUENCY, and use TIMEOUT"
         self._unchecked_store = CacheStore(location, "django", str(self.key_prefix), options)
+        if self._unchecked_store.started_member and apps.ready and not apps.is_installed(MemberConfig.name):
+            logging.getLogger("distkv.usage").warning(
+                "the cluster member started only when its cache was first used, so idle instances are missing from "
+                'the quorum; add "distkv.contrib.django.MemberConfig" to INSTALLED_APPS'
+            )
 
     @property
     def _store(self) -> CacheStore:
