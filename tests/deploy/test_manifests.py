@@ -3,16 +3,36 @@
 import json
 import re
 import shlex
+import sys
 import tomllib
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 import yaml
-from processes import require, run_unchecked, wait_until
+from conftest import HttpEndpoint
+from processes import require, run, run_unchecked, spawn, wait_until
 
 
 @pytest.fixture
 def manifest(examples):
     return {item["kind"]: item for item in yaml.safe_load_all((examples / "kubernetes.yaml").read_text())}
+
+
+@pytest.fixture
+def embedded(examples):
+    items = yaml.safe_load_all((examples / "kubernetes-embedded.yaml").read_text())
+    return {f"{item['kind']}/{item['metadata']['name']}": item["spec"] for item in items}
+
+
+def location_of(container):
+    """Returns the directory and the settings in a container's LOCATION, as a pod at 10.0.0.1 gets it."""
+    fields, environment = {"status.podIP": "10.0.0.1", "metadata.namespace": "test"}, {}
+    for variable in container["env"]:
+        value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+        environment[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: environment[match[1]], value)
+    url = urlsplit(environment["LOCATION"])
+    assert (url.scheme, url.netloc) == ("distkv", "")
+    return url.path, dict(parse_qsl(url.query, strict_parsing=True))
 
 
 def serve_locally(node, arguments, environment, addresses):
@@ -119,6 +139,85 @@ def test_the_manifest_is_consistent(manifest):
     assert service["publishNotReadyAddresses"]
     assert statefulset["podManagementPolicy"] == "Parallel"
     assert f"--bootstrap-expect={statefulset['replicas']}" in container["args"]
+
+
+def test_the_deployments_command_forms_a_cluster(examples, embedded, cluster, tmp_path):
+    [container] = embedded["Deployment/shop"]["template"]["spec"]["containers"]
+    ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+    ready = container["readinessProbe"]["httpGet"]
+    _, settings = location_of(container)
+    tls, backups = tmp_path / "pods", tmp_path / "backups"
+    backups.mkdir()
+    run(cluster.nodes[0].binary, "certs", "node", settings["tls_server_name"], "--ca", cluster.ca, "--out", tls)
+
+    def start_pod(node):
+        web = HttpEndpoint()
+        local = {
+            f"10.0.0.1:{ports['grpc']}": node.address,
+            f"0.0.0.0:{ports[ready['port']]}": node.http.address,
+            f"0.0.0.0:{ports[container['livenessProbe']['tcpSocket']['port']]}": web.address,
+            f"shop-peers.test.svc:{ports['grpc']}": cluster.endpoints,
+            "/etc/distkv/tls": tls,
+            "/var/backups/distkv": backups,
+        }
+        query = "&".join(
+            f"{name}={local[text] if re.search('[:/]', text) else text}" for name, text in settings.items()
+        )
+        environment = {"LOCATION": f"distkv://{node.directory}?{query}&disk_reserve=0"}
+        command = [re.sub(r"(?<=--bind=).*", lambda match: local[match[0]], word) for word in container["command"]]
+        node.process = node.cleanup.enter_context(spawn(sys.executable, "-Bm", *command, env=environment, cwd=examples))
+        wait_until(lambda: node.process.poll() is not None or node.http.status(ready["path"]), "the node's start")
+        assert node.process.poll() is None
+        return web
+
+    first, *others = cluster.nodes
+    sites = [start_pod(first)]
+    assert first.http.status(ready["path"]) == 503
+    sites += map(start_pod, others)
+    wait_until(lambda: all(node.http.status(ready["path"]) == 200 for node in cluster.nodes), "readiness")
+    assert [site.get("/") for site in sites] == [(200, f"{visits}\n") for visits in (1, 2, 3)]
+    # The last pod has a quorum only if the others have drained.
+    for node in others:
+        node.process.terminate()
+        assert node.process.wait(60) == 0
+    assert sites[0].get("/") == (200, "4\n")
+
+
+def test_the_deployment_is_consistent(examples, embedded):
+    deployment, peers, web = (embedded[name] for name in ("Deployment/shop", "Service/shop-peers", "Service/shop"))
+    pod, labels = deployment["template"]["spec"], deployment["template"]["metadata"]["labels"]
+    [container] = pod["containers"]
+    directory, settings = location_of(container)
+    spread = [constraint["labelSelector"] for constraint in pod["topologySpreadConstraints"]]
+    for selector in deployment["selector"], embedded["PodDisruptionBudget/shop"]["selector"], *spread:
+        assert selector["matchLabels"] == labels
+    ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+    for service in peers, web:
+        assert service["selector"] == labels
+        assert all(ports[port["name"]] == port["port"] for port in service["ports"])
+
+    volumes = {volume["name"]: volume for volume in pod["volumes"]}
+    mounts = {mount["mountPath"]: volumes[mount["name"]] for mount in container["volumeMounts"]}
+    assert "emptyDir" in mounts[directory.rpartition("/")[0]]
+    assert settings["ephemeral"] == "true"
+    claim = mounts[settings["backup_dir"]]["persistentVolumeClaim"]["claimName"]
+    assert embedded[f"PersistentVolumeClaim/{claim}"]["accessModes"] == ["ReadWriteMany"]
+    readme = (examples / "README.md").read_text()
+    assert f"secret generic {mounts[settings['tls_dir']]['secret']['secretName']} " in readme
+    assert f"certs node {settings['tls_server_name']} " in readme
+
+    # Peers must find unready pods, and requests must not.
+    assert peers["clusterIP"] == "None"
+    assert peers["publishNotReadyAddresses"]
+    assert "publishNotReadyAddresses" not in web
+    assert deployment["replicas"] / 2 < int(settings["bootstrap_expect"]) <= deployment["replicas"]
+    assert deployment["strategy"]["rollingUpdate"]["maxUnavailable"] == 0
+
+    # Neither gunicorn nor Kubernetes may kill a draining node.
+    graceful = int(re.search(r"--graceful-timeout=(\d+)", " ".join(container["command"]))[1])
+    _, pause = container["lifecycle"]["preStop"]["exec"]["command"]
+    assert int(settings["drain_timeout"].removesuffix("s")) < graceful
+    assert int(pause) + graceful < pod["terminationGracePeriodSeconds"]
 
 
 def test_the_dockerfile_matches_the_workspace_and_manifest(examples, manifest):

@@ -1,0 +1,140 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: shop
+spec:
+  selector: {app: shop}
+  ports:
+    - {name: web, port: 8000}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: shop-peers
+spec:
+  clusterIP: None
+  # Nodes must find each other before they can become ready.
+  publishNotReadyAddresses: true
+  selector: {app: shop}
+  ports:
+    - {name: grpc, port: 7400}
+    - {name: http, port: 7480}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shop
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: shop}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: shop-backups
+spec:
+  # Any pod may take the next backup.
+  accessModes: [ReadWriteMany]
+  resources:
+    requests: {storage: 20Gi}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: shop
+spec:
+  replicas: 3
+  strategy:
+    type: RollingUpdate
+    # An old pod stops only when a new one can take its data.
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  selector:
+    matchLabels: {app: shop}
+  template:
+    metadata:
+      labels: {app: shop}
+    spec:
+      # More than preStop and --graceful-timeout together.
+      terminationGracePeriodSeconds: 45
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {app: shop}
+          # Counts each revision apart, so that the pods are still spread when the old ones are gone.
+          matchLabelKeys: [pod-template-hash]
+      containers:
+        - name: shop
+          image: registry.example.com/shop:latest # replace with your service
+          command:
+            - gunicorn
+            - --bind=0.0.0.0:8000
+            - --workers=4
+            - --graceful-timeout=35 # for the last requests and drain_timeout
+            - --no-control-socket # the home directory is read-only
+            - shop:app
+          env:
+            - name: POD_IP
+              valueFrom:
+                fieldRef: {fieldPath: status.podIP}
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - name: LOCATION
+              value: "distkv:///var/lib/distkv/data?ephemeral=true&drain_timeout=25s\
+                &listen=$(POD_IP):7400&http_listen=0.0.0.0:7480\
+                &join=shop-peers.$(NAMESPACE).svc:7400&bootstrap_expect=3\
+                &tls_dir=/etc/distkv/tls&tls_server_name=shop-peers\
+                &backup_dir=/var/backups/distkv&backup_interval=1h&backup_keep=24"
+          ports:
+            - {name: web, containerPort: 8000}
+            - {name: grpc, containerPort: 7400}
+            - {name: http, containerPort: 7480}
+          livenessProbe:
+            # Not /livez: its port closes while the node changes workers, and between attempts to start.
+            tcpSocket: {port: web}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /servez, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          lifecycle:
+            # Requests still arrive for a moment after a pod is deleted. distkv itself needs no hook.
+            preStop:
+              exec: {command: [sleep, "5"]}
+          resources:
+            requests: {cpu: "1", memory: 2Gi, ephemeral-storage: 5Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/distkv}
+            - {name: backups, mountPath: /var/backups/distkv}
+            # Without subPath, so that renewed certificates reach the running pod.
+            - {name: tls, mountPath: /etc/distkv/tls, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        # No sizeLimit: the pods that store data would exceed it, and be evicted, at the same time.
+        - name: data
+          emptyDir: {}
+        - name: backups
+          persistentVolumeClaim: {claimName: shop-backups}
+        - name: tls
+          secret: {secretName: shop-tls, defaultMode: 0440}
+        - name: tmp
+          emptyDir: {medium: Memory}
