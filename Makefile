@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
-	test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-du bench-bindings placement check \
+	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-du bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
@@ -224,7 +224,7 @@ test: setup ## the tests that every change must pass, in every language (each al
 	@$(AT_ONCE) test-compat test-c test-kotlin test-swift
 	@$(SUBMAKE) conformance
 
-test-full: test test-long test-injected test-sanitizers test-install test-polyglot test-deploy test-frameworks test-browser compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, deployment, frameworks, the status page, compatibility
+test-full: test test-long test-injected test-sanitizers test-install test-polyglot test-deploy test-rollout test-frameworks test-browser compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, deployment, frameworks, the status page, compatibility
 
 # The tests of whole clusters start what was built, not a second, unoptimized build of it. The
 # extension module has nothing for cargo to test: Python tests it. Always the same packages: others would
@@ -245,10 +245,13 @@ test-long: $(BINARY)
 SIM = export ROCKSDB_LIB_DIR=unused; $(ENV) CARGO_PROFILE_DEV_OPT_LEVEL=1 cargo run --quiet --locked -p sim --features machine --
 test-sim: setup
 	$(SIM) --seeds 3
+	$(SIM) --seeds 4 --deploys
 
 test-injected: setup
 	$(SIM) --seeds 8
 	$(SIM) --seeds 8 --mixed-timeouts
+	$(SIM) --seeds 24 --deploys
+	$(SIM) --seeds 200 --deploys --plant BalanceBeforeRepair
 	$(SIM) --seeds 200 --plant SkippedSync
 	$(SIM) --seeds 200 --plant ForgottenVote
 	$(SIM) --seeds 200 --plant EndlessLease
@@ -282,7 +285,7 @@ test-python: build
 
 # The part of `compat` that needs no build of a release.
 test-compat: build
-	$(PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http}.py
+	$(PYTEST) tests/compat/test_{fixture,symbols,python_api,cli_options,grpc,http,adapters}.py
 
 compat: build kotlin-if-available $(SWIFT) ## test the programs, clients and data of every release against this version
 	$(PYTEST) tests/compat
@@ -290,6 +293,9 @@ compat: build kotlin-if-available $(SWIFT) ## test the programs, clients and dat
 
 test-deploy: build ## test certificate rotation, grpcurl, the Go and Node clients, Prometheus and the files in examples/deploy
 	tools=$$(scripts/deploy-tools.sh); PATH="$$PATH:$$tools" .venv/bin/python -m pytest --numprocesses=3 tests/deploy
+
+test-rollout: build ## take a gunicorn service with ephemeral nodes through deploys, scaling and crashes
+	.venv/bin/python -m pytest -s tests/rollout
 
 test-operations: build ## stage incidents on real processes and follow the runbook; test revocation and the other credentials
 	.venv/bin/python -m pytest --numprocesses=$(THREADS) tests/operations
@@ -361,8 +367,8 @@ upgrade: $(BINARY) ## test a rolling upgrade and rollback: FROM=commit or path o
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test it -- upgrade:: --include-ignored --nocapture
 
 sim: SEEDS ?= 100
-sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, PLANT=bug injects a bug, MIXED=1 varies the election timeouts, HOSTS=n allows up to 30 nodes
-	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(HOSTS),--hosts $(HOSTS)) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
+sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, PLANT=bug injects a bug, MIXED=1 varies the election timeouts, DEPLOYS=1 replaces instances, HOSTS=n allows up to 30 nodes
+	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(DEPLOYS),--deploys) $(if $(HOSTS),--hosts $(HOSTS)) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
 fuzz: TARGET ?= abi backup config import keys log records wire

@@ -18,7 +18,7 @@
 //! that starts with `>>>` is a Python doctest.
 
 // Raise it with the first addition to the C API after a release.
-#![c_api_version = "11"]
+#![c_api_version = "12"]
 
 // --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
 
@@ -210,6 +210,13 @@ fn plan(with: Newcomers, without: NodeIds, options: Timeout) -> Plan {}
 /// `Kind::NotFound` for an unknown id; `Kind::InvalidArgument` if no node would remain to hold its replicas.
 #[since = "1"]
 fn leave(#[swift = "_"] node: NodeId, options: Timeout) {}
+
+/// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back. Does nothing if it
+/// is not leaving.
+///
+/// `Kind::NotFound` if it has already left; `Kind::Unsupported` below feature level 11.
+#[since = "12"]
+fn cancel_leave(#[swift = "_"] node: NodeId, options: Timeout) {}
 
 /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
 ///

@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 11
+#define DISTKV_API_VERSION 12
 
 /**
  * No error.
@@ -3101,6 +3101,29 @@ distkv_error *distkv_client_leave(const distkv_client *client,
 distkv_future *distkv_client_leave_async(const distkv_client *client,
                                          const char *node,
                                          const distkv_options *options);
+
+/**
+ * Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back. Does
+ * nothing if it is not leaving.
+ *
+ * DISTKV_NOT_FOUND if it has already left; DISTKV_UNSUPPORTED below feature level 11. Since API version 12.
+ *
+ * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_cancel_leave(const distkv_client *client,
+                                         const char *node,
+                                         const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_cancel_leave, with the same arguments. Since API version 12.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_cancel_leave_async(const distkv_client *client,
+                                                const char *node,
+                                                const distkv_options *options);
 
 /**
  * Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.

@@ -366,6 +366,24 @@ public:
         });
     }
 
+    /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
+    /// Does nothing if it is not leaving.
+    ///
+    /// errc::not_found if it has already left; errc::unsupported below feature level 11.
+    result<void> cancel_leave(const std::string &node, time_limit timeout = {}) const
+    {
+        return outcome(settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_cancel_leave(c_client(), to_name(node), given);
+        }));
+    }
+    future<void> cancel_leave_async(const std::string &node, time_limit timeout = {}) const
+    {
+        const auto take = take_nothing;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_cancel_leave_async(c_client(), to_name(node), given);
+        });
+    }
+
     /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
     ///
     /// errc::not_found for an unknown id; errc::invalid_argument if it is up, has the last copy of any data, or

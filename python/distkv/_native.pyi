@@ -998,6 +998,12 @@ class Client(MutableMapping[bytes, bytes]):
 
         NotFoundError for an unknown id; InvalidArgumentError if no node would remain to hold its replicas.
         """
+    def cancel_leave(self, node: str, *, timeout: Duration | None = None) -> None:
+        """Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
+        Does nothing if it is not leaving.
+
+        NotFoundError if it has already left; UnsupportedError below feature level 11.
+        """
     def remove(self, node: str, *, force: bool = False, timeout: Duration | None = None) -> None:
         """Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
 

@@ -331,7 +331,7 @@ class UpgradeStatus:
     level: int
     """The level in force."""
     members: tuple[MemberLevel, ...]
-    """Every member."""
+    """Every member, without dead ones that hold no replica."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

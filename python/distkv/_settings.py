@@ -18,6 +18,7 @@ class _TlsSettings(TypedDict, total=False):
     tls_key: FilePath | None
     tls_crl: FilePath | None
     tls_identities: FilePath | None
+    tls_server_name: str | None
 
 
 class Settings(_TlsSettings, total=False):
@@ -41,6 +42,11 @@ class Settings(_TlsSettings, total=False):
     scrub_rate: Size | None
     scrub_interval: Duration | None
     rebuild: bool | None
+    ephemeral: bool | None
+    drain_timeout: Duration | None
+    backup_dir: FilePath | None
+    backup_interval: Duration | None
+    backup_keep: int | None
     heartbeat_interval: Duration | None
     election_timeout: Duration | None
     bootstrap_expect: int | None
@@ -54,7 +60,6 @@ class Settings(_TlsSettings, total=False):
 class ClientSettings(_TlsSettings, total=False):
     """The keywords of `distkv.connect` other than `timeout`."""
 
-    tls_server_name: str | None
     token: str | None
 
 

@@ -343,6 +343,25 @@ impl Client {
         })
     }
 
+    /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
+    /// Does nothing if it is not leaving.
+    ///
+    /// NotFoundError if it has already left; UnsupportedError below feature level 11.
+    #[pyo3(signature = (node, *, timeout=None))]
+    fn cancel_leave<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = named::node)] node: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let node = raise(py, node.parse())?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.cancel_leave(node, options);
+            self.call(py, start, |py, ()| Ok(py.None()))
+        })
+    }
+
     /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
     ///
     /// NotFoundError for an unknown id; InvalidArgumentError if it is up, has the last copy of any data, or is

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 
 import distkv
 import pytest
+from instances import service  # noqa: F401 (a fixture)
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 

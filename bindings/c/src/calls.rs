@@ -776,6 +776,47 @@ pub extern "C" fn distkv_client_leave_async(
     distkv_future::begin(start, Ok)
 }
 
+/// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back. Does
+/// nothing if it is not leaving.
+///
+/// DISTKV_NOT_FOUND if it has already left; DISTKV_UNSUPPORTED below feature level 11. Since API version 12.
+///
+/// @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_cancel_leave(
+    client: *const distkv_client,
+    node: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let node = bytes::text(node, "node")?.parse()?;
+        let options = distkv_options::for_call(options);
+        Ok(client.cancel_leave(node, options))
+    };
+    guard::call(|| guard::wait(start))
+}
+
+/// Asynchronous form of distkv_client_cancel_leave, with the same arguments. Since API version 12.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_cancel_leave_async(
+    client: *const distkv_client,
+    node: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let node = bytes::text(node, "node")?.parse()?;
+        let options = distkv_options::for_call(options);
+        Ok(client.cancel_leave(node, options))
+    };
+    distkv_future::begin(start, Ok)
+}
+
 /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
 ///
 /// DISTKV_NOT_FOUND for an unknown id; DISTKV_INVALID_ARGUMENT if it is up, has the last copy of any data, or is

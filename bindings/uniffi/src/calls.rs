@@ -259,6 +259,22 @@ impl ClientHandle {
         call(cancel, start).await.map(Export::export)
     }
 
+    /// Implements `cancelLeave` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn cancel_leave(
+        &self,
+        node: String,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<(), CallError> {
+        let start = || {
+            let node = node.parse()?;
+            let options = options.options()?;
+            Ok(self.client.cancel_leave(node, options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
     /// Implements `remove` of `Client`.
     #[uniffi::method(default(cancel = None))]
     pub async fn remove(
@@ -1135,7 +1151,7 @@ impl Export<MemberLevel> for api::MemberLevel {
 pub struct UpgradeStatus {
     /// The level in force.
     pub level: i64,
-    /// Every member.
+    /// Every member, without dead ones that hold no replica.
     pub members: Vec<MemberLevel>,
 }
 

@@ -30,6 +30,7 @@ mod participant;
 mod process;
 mod reconnect;
 mod shared;
+mod standby;
 
 #[cfg(feature = "rocksdb")]
 pub use admin::backup::salvage;
@@ -78,8 +79,8 @@ pub use crate::types::access::{
     RoleInfo, UserInfo, check_name,
 };
 pub use crate::types::config::{
-    Credentials, Founding, NodeConfig, NodeOptions, Rescale, Retune, Scaling, ScrubConfig,
-    StorageConfig, Timers, TlsConfig, Tuning,
+    BackupSchedule, Credentials, Founding, NodeConfig, NodeOptions, Rescale, Retune, Scaling,
+    ScrubConfig, StorageConfig, Timers, TlsConfig, Tuning,
 };
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
 pub use crate::types::key_groups::Colocation;

@@ -15,8 +15,8 @@ use super::execution::op::Op;
 use super::execution::runtime::Runtime;
 use super::process::fork;
 use super::process::system;
-use crate::node::{self, Departure, Status};
-use crate::rpc::{Monitored, Peer};
+use crate::node::{Current, Departure, Status, Supervisor};
+use crate::rpc::Peer;
 use crate::types::config::{NodeConfig, NodeOptions};
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
 
@@ -25,6 +25,9 @@ const LONGEST_START: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How long a start that failed or was cancelled waits for what cannot be interrupted, as when a log is read back.
 const OPENING: Duration = Duration::from_secs(600);
+
+/// How often a leave is checked for having been cancelled.
+const LEAVE_POLL: Duration = Duration::from_millis(200);
 
 /// The threads of a node: half as many as there are processors, 8 at most. The log, the storage and the host have threads of
 /// their own, and what one thread has another one woken for costs more than it gains where all of them are busy.
@@ -39,12 +42,12 @@ pub struct Node(Arc<Inner>);
 
 struct Inner {
     id: NodeId,
+    current: Arc<Current>,
     cluster: ClusterId,
     listen: String,
     address: String,
     peer: Peer,
     http: Option<String>,
-    monitored: Arc<dyn Monitored>,
     partitions: u16,
     limits: Limits,
     closed: watch::Sender<bool>,
@@ -62,7 +65,7 @@ struct Life {
 }
 
 struct Running {
-    node: node::Node,
+    node: Supervisor,
     runtime: Arc<Runtime>,
 }
 
@@ -84,7 +87,12 @@ impl Node {
     ///
     /// # Errors
     /// As [`start`](Node::start).
-    pub fn start_with(mut config: NodeOptions) -> Op<Node> {
+    pub fn start_with(config: NodeOptions) -> Op<Node> {
+        Node::launch(config, true)
+    }
+
+    /// With `drain`, an ephemeral node whose start is cancelled gives back the replicas that it has received.
+    pub(super) fn launch(mut config: NodeOptions, drain: bool) -> Op<Node> {
         if let Err(error) = prepare(&mut config) {
             return Op::ready(Err(error));
         }
@@ -99,38 +107,43 @@ impl Node {
         };
         let handle = runtime.handle().clone();
         let limits = config.limits.clone();
-        let start = node::Node::start(config, system::seam());
+        let mut supervisor = Supervisor::default();
+        let start = supervisor.start(config, system::seam());
         Op::spawn_settled(&handle.clone(), start, move |started| {
-            let node = match started {
-                Ok(node) => node,
-                Err(error) => {
-                    // A process that ended in the middle of opening its files would crash: they belong to C++,
-                    // which takes down what it needs for that first.
-                    runtime.end(OPENING);
-                    return Err(error);
-                }
-            };
-            let (http, monitored) = node.monitoring();
-            Ok(Node(Arc::new(Inner {
+            let watching = supervisor.watch(|node, current, peer, departed| Inner {
                 id: node.id(),
+                current,
                 cluster: node.cluster(),
                 listen: node.listen_address().to_string(),
                 address: node.address().to_owned(),
-                peer: node.peer(),
-                http: http.map(|address| address.to_string()),
-                monitored,
+                peer,
+                http: node.http_address().map(|address| address.to_string()),
                 partitions: node.partitions(),
                 limits,
                 closed: watch::Sender::new(false),
-                departed: node.departed(),
-                handle,
+                departed,
+                handle: handle.clone(),
                 generation: fork::generation(),
-                life: Mutex::new(Life { running: Some(Running { node, runtime }), closed: Ok(()) }),
-            })))
+                life: Mutex::new(Life { running: None, closed: Ok(()) }),
+            });
+            match started.and_then(|()| handle.block_on(watching)) {
+                Ok(mut inner) => {
+                    inner.life.get_mut().running = Some(Running { node: supervisor, runtime });
+                    Ok(Node(Arc::new(inner)))
+                }
+                Err(error) => {
+                    drop(handle.block_on(handle.spawn(supervisor.close(drain))));
+                    // A process that ended in the middle of opening its files would crash: they belong to C++,
+                    // which takes down what it needs for that first.
+                    runtime.end(OPENING);
+                    Err(error)
+                }
+            }
         })
     }
 
-    /// The node's id.
+    /// The id with which the node started. An ephemeral node that has to join again gets another, which
+    /// [`status`](Node::status) reports.
     pub fn id(&self) -> NodeId {
         self.0.id
     }
@@ -161,7 +174,7 @@ impl Node {
     /// `Closed`, `Forked`.
     pub fn metrics(&self) -> Op<String> {
         match self.client() {
-            Ok(_) => Op::spawn(&self.0.handle, self.0.monitored.metrics()),
+            Ok(_) => Op::spawn(&self.0.handle, self.0.current.metrics()),
             Err(error) => Op::ready(Err(error)),
         }
     }
@@ -193,7 +206,8 @@ impl Node {
     }
 
     /// Decommissions this node: its replicas move to other nodes, then it is removed. Completes, with no
-    /// timeout, once it is no longer a member; close it then. Cancelling stops only the wait.
+    /// timeout, once it is no longer a member; close it then. Cancelling stops only the wait;
+    /// [`Client::cancel_leave`] stops the leave, and this call then fails with `Cancelled`.
     ///
     /// # Errors
     /// `InvalidArgument` if no node would remain to hold its replicas, or if it is needed while others are down;
@@ -204,10 +218,14 @@ impl Node {
             Err(error) => return Op::ready(Err(error)),
         };
         let (id, departed, closed) =
-            (self.0.id, self.0.departed.clone(), self.0.closed.subscribe());
+            (self.0.current.id(), self.0.departed.clone(), self.0.closed.subscribe());
         Op::spawn(&self.0.handle, async move {
             client.leave(id, CallOptions::default()).await?;
-            gone(departed, closed).await
+            tokio::select! {
+                biased;
+                result = gone(departed, closed) => result,
+                () = leave_cancelled(&client) => Err(Error::new(Kind::Cancelled, "the leave was cancelled")),
+            }
         })
     }
 
@@ -231,11 +249,19 @@ impl Node {
     /// have exited, and the directory and port are released, even if clients of the node still exist. Repeated
     /// and concurrent calls return the same result.
     ///
+    /// An ephemeral node first moves its replicas to other members. If that takes longer than `drain_timeout`, it logs what
+    /// remains, and stops all the same.
+    ///
     /// # Errors
     /// Any shutdown error; the node is closed regardless. `WouldDeadlock` inside a callback or a task of an
     /// asynchronous runtime, which may not block: nothing is closed.
     pub fn close(&self) -> Result<()> {
-        self.0.close()
+        self.0.close(true)
+    }
+
+    /// Stops the node without a drain, for another process to take over its directory.
+    pub(super) fn stop(&self) -> Result<()> {
+        self.0.close(false)
     }
 }
 
@@ -254,6 +280,7 @@ pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
         check_storage()?;
     }
     config.data_dir.iter_mut().for_each(input::make_absolute);
+    config.backup.dir.iter_mut().for_each(input::make_absolute);
     config.tls.paths().for_each(input::make_absolute);
     fork::watch();
     Ok(())
@@ -266,6 +293,19 @@ pub(super) fn check_storage() -> Result<()> {
         return Err(Error::new(Kind::Unsupported, cause));
     }
     Ok(())
+}
+
+/// Returns when the client's node has been seen leaving, and is a member that stays.
+async fn leave_cancelled(client: &Client) {
+    let mut begun = false;
+    loop {
+        match client.status().await {
+            Ok(status) if begun && !status.leaving => return,
+            Ok(status) => begun = status.leaving,
+            Err(_) => {}
+        }
+        tokio::time::sleep(if begun { LEAVE_POLL } else { LEAVE_POLL / 20 }).await;
+    }
 }
 
 async fn gone(
@@ -288,7 +328,7 @@ fn may_wait() -> bool {
 }
 
 impl Inner {
-    fn close(&self) -> Result<()> {
+    fn close(&self, drain: bool) -> Result<()> {
         fork::check(self.generation)?;
         if !may_wait() {
             return Err(Error::new(
@@ -300,7 +340,7 @@ impl Inner {
         let mut life = self.life.lock();
         if let Some(Running { node, runtime }) = life.running.take() {
             self.closed.send_replace(true);
-            life.closed = Op::spawn(runtime.handle(), node.stop()).wait();
+            life.closed = Op::spawn(runtime.handle(), node.close(drain)).wait();
             drop(runtime);
         }
         match &life.closed {
@@ -324,7 +364,7 @@ impl Drop for Inner {
             return;
         }
         if self.life.get_mut().running.is_some()
-            && let Err(error) = self.close()
+            && let Err(error) = self.close(true)
         {
             tracing::warn!(%error, "node did not close cleanly");
         }

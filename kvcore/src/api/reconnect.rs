@@ -8,6 +8,7 @@ use super::execution::runtime::{Runtime, enter};
 use super::process::system;
 use super::shared;
 use crate::client::RouterSeed;
+use crate::node::with_recorded_settings;
 use crate::rpc::{Certificates, Identity, Pool, Security};
 use crate::types::config::{Credentials, NodeOptions};
 use crate::types::{Error, Kind, Result};
@@ -27,9 +28,13 @@ pub(super) enum Target {
 
 impl Target {
     fn security(&self) -> Result<Security> {
+        let recorded;
         let (tls, token, same_user_server) = match self {
             Target::Cluster(credentials) => (&credentials.tls, credentials.token.as_ref(), false),
-            Target::SharedStore(options) => (&options.tls, None, options.same_user_only),
+            Target::SharedStore(options) => {
+                recorded = with_recorded_settings(NodeOptions::clone(options))?;
+                (&recorded.tls, None, recorded.same_user_only)
+            }
         };
         Ok(Security {
             tls: tls.is_enabled().then(|| Certificates::read(tls.clone(), None)).transpose()?,

@@ -4,132 +4,28 @@
 //! participant, the host too, uses a thin client, whose session survives a change of host: a write that is retried across
 //! a takeover is applied once.
 
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::client::Client;
 use super::config::options::ClientOptions;
 use super::execution::op::Op;
-use super::execution::runtime::{Runtime, keep_pipes_quiet};
-use super::node::{Node, prepare};
+use super::execution::runtime::Runtime;
+use super::node::prepare;
 use super::participant::Participant;
 use super::process::system;
 use super::reconnect::Target;
+use super::standby::{Hosts, POLL, start_participant};
 use crate::client::Router;
-use crate::node::{SharedFile, SharedHost};
+use crate::node::with_recorded_settings;
+use crate::raft::blocking;
 use crate::rpc::{Certificates, Identity, Pool, Security};
 use crate::types::config::NodeOptions;
 use crate::types::{Error, Kind, Result};
 
-/// How often a participant checks for a free lock or a new host.
-const POLL: Duration = Duration::from_millis(50);
-/// The pause after a failed start, in which another participant may try.
-const BACKOFF: Duration = Duration::from_secs(1);
-/// Starts before a failure counts. A dead host's files are closed one by one, and a forked child that cannot host must
-/// leave the lock to another participant.
-const TRIES: usize = 4;
 /// How long an opening client waits for one published host.
 const CONNECT: Duration = Duration::from_secs(2);
-
-/// The latest host, or why this participant could not become it.
-type Hosts = watch::Receiver<Option<Result<SharedHost>>>;
-
-fn start_participant(options: NodeOptions) -> Result<(Participant, Hosts)> {
-    let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
-    let run = move || {
-        keep_pipes_quiet();
-        match SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref())) {
-            Ok(file) => Standby { file, options, publish, stopped }.run(),
-            Err(error) => drop(publish.send_replace(Some(Err(error)))),
-        }
-    };
-    let thread = std::thread::Builder::new().name("distkv-shared".into()).spawn(run);
-    let thread =
-        thread.map_err(|error| Error::internal("a thread cannot be started").because(error))?;
-    Ok((Participant { stop, thread }, hosts))
-}
-
-struct Standby {
-    file: SharedFile,
-    options: NodeOptions,
-    publish: watch::Sender<Option<Result<SharedHost>>>,
-    stopped: Receiver<()>,
-}
-
-impl Standby {
-    fn run(mut self) {
-        self.options.data_dir = Some(self.file.dir().to_owned());
-        let mut failures = 0;
-        loop {
-            let pause = match self.try_host() {
-                Ok(()) => {
-                    failures = 0;
-                    POLL
-                }
-                Err(error) => {
-                    self.file.release();
-                    failures += 1;
-                    if matches!(error.kind(), Kind::InvalidArgument | Kind::Forked)
-                        && failures < TRIES
-                    {
-                        POLL
-                    } else {
-                        self.report(error);
-                        BACKOFF
-                    }
-                }
-            };
-            if self.stops_within(pause) {
-                return;
-            }
-        }
-    }
-
-    /// Hosts the node until the participant stops, or finds the current host.
-    fn try_host(&self) -> Result<()> {
-        if !self.file.try_acquire()? {
-            self.file.host().into_iter().for_each(|host| self.announce(host));
-            return Ok(());
-        }
-        let starting = Node::start_with(self.options.clone());
-        while !starting.is_ready_within(POLL)? {
-            if self.stops_within(Duration::ZERO) {
-                starting.cancel();
-            }
-        }
-        let node = starting.wait()?;
-        let host = SharedHost { cluster: node.cluster(), node: node.id(), address: node.address() };
-        self.file.publish(&host)?;
-        tracing::info!(address = host.address, "this process hosts the shared store");
-        self.announce(host);
-        while self.stopped.recv().is_ok() {}
-        if let Err(error) = node.close() {
-            tracing::warn!(%error, "the node of the shared store did not close cleanly");
-        }
-        Ok(())
-    }
-
-    fn announce(&self, host: SharedHost) {
-        if !matches!(&*self.publish.borrow(), Some(Ok(known)) if *known == host) {
-            self.publish.send_replace(Some(Ok(host)));
-        }
-    }
-
-    fn report(&self, error: Error) {
-        // An open that fails returns the error instead, and a repeated failure is logged once.
-        if matches!(*self.publish.borrow(), Some(Ok(_))) && error.kind() != Kind::Cancelled {
-            tracing::error!(%error, "cannot take over the shared store; retrying");
-        }
-        self.publish.send_replace(Some(Err(error)));
-    }
-
-    fn stops_within(&self, time: Duration) -> bool {
-        self.stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
-    }
-}
 
 impl Client {
     /// Opens the store in `data_dir`, which other processes of this machine may open in the same way. One of them runs the
@@ -179,6 +75,7 @@ pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client
 
 /// Connects to the host, and follows it from then on.
 async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router)> {
+    let options = blocking(move || with_recorded_settings(options)).await?;
     let security = Security {
         tls: Certificates::load(&options.tls, None).await?,
         // Another user could take the port of a host that has died.

@@ -11,6 +11,7 @@ mod destination;
 mod header;
 mod options;
 mod reader;
+pub(crate) mod rotation;
 mod writer;
 
 pub use block::{BLOCK_BYTES, Block, Record};

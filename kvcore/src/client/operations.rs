@@ -177,6 +177,20 @@ impl Client {
         asked.await
     }
 
+    /// As [`ask`](Client::ask), but only of the node at the first endpoint.
+    pub(crate) async fn ask_endpoint(
+        &self,
+        question: request::Body,
+        timeout: Duration,
+    ) -> Result<reply::Body> {
+        let Way::Routed(router) = &self.way else { return self.ask(question, timeout).await };
+        let asked = retry::until(timeout, self.seam.entropy.next_u64(), |left| {
+            let answer = router.first_endpoint().call(question.clone(), left);
+            answer.map_err(|error| self.way.failed(None, error))
+        });
+        asked.await
+    }
+
     /// The node in this process, or else any member.
     pub(super) fn any_node(&self) -> crate::rpc::Peer {
         match &self.way {

@@ -1,20 +1,18 @@
-//! Metadata commands, their results and their encoding.
+//! Metadata commands and their results.
 //!
 //! Both are sent between nodes, and commands are stored in logs, so variants and fields may only be
 //! appended.
 
-use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::policy::Policy;
-use super::scaling::{Scale, SplitStep};
-use super::state::{Member, Move, State};
+use super::roles::Role;
+use super::scaling::SplitStep;
+use super::state::{Member, Move};
 use crate::placement::Replica;
 use crate::types::access::AccessChange;
 use crate::types::config::{ClusterConfig, Retune};
 use crate::types::key_groups::{Colocation, Stage};
-use crate::types::level::{self, FeatureLevel};
+use crate::types::level::FeatureLevel;
 use crate::types::{ClusterId, Epoch, Error, Kind, NodeId, PartitionId, ReplicaId, Result};
 
 /// A member-to-be.
@@ -253,6 +251,59 @@ pub enum Change {
         /// When it was taken, in Unix milliseconds.
         created_ms: u64,
     },
+    /// `JoinAt` for an ephemeral node, which begins as a spare. This and the later variants need level 11.
+    JoinEphemeral {
+        /// The node.
+        member: NewMember,
+        /// As in `Join`.
+        replaces: Option<NodeId>,
+        /// As in `JoinAt`.
+        level: FeatureLevel,
+    },
+    /// Records the settings with which a member now runs.
+    Reconfigure {
+        /// The member.
+        node: NodeId,
+        /// Its failure zone.
+        zone: Option<String>,
+        /// Its share of the data, in thousandths.
+        weight_milli: u32,
+        /// Whether its disk ends with its instance.
+        ephemeral: bool,
+    },
+    /// Changes the role of an ephemeral member.
+    Assign {
+        /// The member.
+        node: NodeId,
+        /// Its new role.
+        role: Role,
+    },
+    /// Undoes `Leave`.
+    CancelLeave {
+        /// The member.
+        node: NodeId,
+    },
+    /// `Remove`, but only of a member that is leaving or dead, and holds no replica.
+    RemoveEmpty {
+        /// The member.
+        node: NodeId,
+    },
+    /// Claims the next scheduled backup.
+    BeginBackup {
+        /// Refused unless it is one more than the latest attempt's.
+        number: u64,
+        /// The member that takes it.
+        node: NodeId,
+        /// Its wall clock, in Unix milliseconds.
+        began_ms: u64,
+    },
+    /// Records the result of a scheduled backup.
+    EndBackup {
+        /// The attempt.
+        number: u64,
+        /// Why it failed, if it did.
+        failure: Option<String>,
+    },
 }
 
 /// What a change came to.
@@ -288,121 +339,3 @@ impl Decision {
         }
     }
 }
-
-/// The first byte of what is written here.
-pub(super) const FORMAT: u8 = 3;
-/// The oldest that is read: it lacks the last variants of a change, and the last field of a map.
-const OLDEST: u8 = 2;
-
-/// The first byte of a state above level 0. The level follows, then the state.
-const WITH_LEVEL: u8 = 4;
-
-macro_rules! coded {
-    ($($name:ident),*) => {$(
-        impl $name {
-            /// As bytes, for a log or another node.
-            ///
-            /// # Errors
-            /// `Internal` if it cannot be encoded.
-            pub fn encode(&self) -> Result<Bytes> {
-                encode(self, vec![FORMAT])
-            }
-
-            /// From bytes.
-            ///
-            /// # Errors
-            /// `Corruption` if they do not parse, `Unsupported` if they are of a newer version.
-            pub fn decode(bytes: &[u8]) -> Result<$name> {
-                parse(bytes, &[])
-            }
-        }
-    )*};
-}
-
-impl State {
-    /// As bytes, in the format of its feature level.
-    ///
-    /// # Errors
-    /// `Internal` if it cannot be encoded.
-    pub fn encode(&self) -> Result<Bytes> {
-        if self.level >= level::QUOTAS {
-            let earlier = (self, &*self.policy, &self.scale, &self.key_groups);
-            let all = (earlier, &*self.quotas, self.last_backup_ms);
-            return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
-        }
-        if self.level >= level::KEY_GROUPS {
-            let all = (self, &*self.policy, &self.scale, &self.key_groups);
-            return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
-        }
-        if self.level >= level::SCALING {
-            let all = (self, &*self.policy, &self.scale);
-            return encode(&all, vec![WITH_LEVEL, self.level, FORMAT]);
-        }
-        if self.level >= level::ACCESS_CONTROL {
-            return encode(&(self, &*self.policy), vec![WITH_LEVEL, self.level, FORMAT]);
-        }
-        encode(
-            self,
-            if self.level == 0 { vec![FORMAT] } else { vec![WITH_LEVEL, self.level, FORMAT] },
-        )
-    }
-
-    /// From bytes.
-    ///
-    /// # Errors
-    /// `Corruption` if they do not parse, `Unsupported` if they are of a newer version.
-    pub fn decode(bytes: &[u8]) -> Result<State> {
-        let (level, bytes) = match bytes {
-            [WITH_LEVEL, level, rest @ ..] => (level::known((*level).into())?, rest),
-            _ => (0, bytes),
-        };
-        // The oldest format has no bound moves: an empty map at the end.
-        let (mut state, policy, scale): (State, Policy, Scale) = match level {
-            level::QUOTAS.. => {
-                let ((state, policy, scale, key_groups), quotas, last_backup_ms) =
-                    parse(bytes, &[])?;
-                let quotas = std::sync::Arc::new(quotas);
-                (State { key_groups, quotas, last_backup_ms, ..state }, policy, scale)
-            }
-            level::KEY_GROUPS.. => {
-                let (state, policy, scale, key_groups) = parse(bytes, &[])?;
-                (State { key_groups, ..state }, policy, scale)
-            }
-            level::SCALING.. => parse(bytes, &[])?,
-            level::ACCESS_CONTROL.. => {
-                parse(bytes, &[]).map(|(state, policy)| (state, policy, Scale::default()))?
-            }
-            _ => (parse(bytes, &[0])?, Policy::default(), Scale::default()),
-        };
-        (state.level, state.policy, state.scale) = (level, policy.into(), scale);
-        state.derive_layout();
-        Ok(state)
-    }
-}
-
-pub(super) fn encode(value: &impl Serialize, header: Vec<u8>) -> Result<Bytes> {
-    postcard::to_extend(value, header)
-        .map(Bytes::from)
-        .map_err(|error| Error::internal("metadata cannot be encoded").because(error))
-}
-
-/// Reads what `encode` wrote; if it is of the oldest format, with `rest` behind it, which that lacks.
-pub(super) fn parse<T: DeserializeOwned>(bytes: &[u8], rest: &[u8]) -> Result<T> {
-    let parsed = match bytes.split_first() {
-        Some((&FORMAT, bytes)) => postcard::from_bytes(bytes),
-        Some((&OLDEST, bytes)) => postcard::from_bytes(&[bytes, rest].concat()),
-        other => {
-            return Err(Error::new(
-                Kind::Unsupported,
-                "cluster metadata has an unknown format; check this node's version",
-            )
-            .with("format", other.map_or(0, |(format, _)| *format))
-            .with("known", FORMAT));
-        }
-    };
-    parsed.map_err(|error| {
-        Error::new(Kind::Corruption, "cluster metadata cannot be decoded").because(error)
-    })
-}
-
-coded!(Change, Decision);

@@ -2,6 +2,7 @@
 //! dead. The id of a removed node is never accepted again.
 
 use super::change::{Decision, NewMember};
+use super::roles::Role;
 use super::state::{State, refused};
 use crate::types::level::FeatureLevel;
 use crate::types::{Kind, NodeId};
@@ -50,6 +51,38 @@ impl State {
         Decision::Joined { metadata }
     }
 
+    pub(super) fn join_ephemeral(
+        &mut self,
+        member: NewMember,
+        replaces: Option<NodeId>,
+        level: FeatureLevel,
+    ) -> Decision {
+        let (node, known) = (member.node, self.members.contains_key(&member.node));
+        let decision = self.join(member, replaces, level);
+        if !known && self.members.contains_key(&node) {
+            self.ephemeral.roles.insert(node, Role::Spare);
+        }
+        decision
+    }
+
+    pub(super) fn reconfigure(
+        &mut self,
+        node: NodeId,
+        zone: Option<String>,
+        weight_milli: u32,
+        ephemeral: bool,
+    ) -> Decision {
+        let Some(member) = self.members.get_mut(&node) else { return self.gone(node) };
+        (member.zone, member.weight_milli) = (zone, weight_milli);
+        if ephemeral {
+            self.ephemeral.roles.entry(node).or_insert(Role::Storing);
+        } else {
+            self.ephemeral.roles.remove(&node);
+        }
+        self.advance();
+        Decision::Done
+    }
+
     pub(super) fn raise(&mut self, level: FeatureLevel, prepared: &[NodeId]) -> Decision {
         if level > self.level {
             if !self.members.keys().all(|node| prepared.contains(node)) {
@@ -89,6 +122,26 @@ impl State {
                 Decision::Done
             }
         }
+    }
+
+    pub(super) fn cancel_leave(&mut self, node: NodeId) -> Decision {
+        let Some(member) = self.members.get_mut(&node) else {
+            return refused(
+                Kind::NotFound,
+                "no such member; if it has already left, join it again with an empty data directory",
+            );
+        };
+        if std::mem::take(&mut member.leaving) {
+            self.advance();
+        }
+        Decision::Done
+    }
+
+    pub(super) fn remove_empty(&mut self, node: NodeId) -> Decision {
+        if self.stays(node) || self.holds(node) {
+            return refused(Kind::Unavailable, "the member is in use again");
+        }
+        self.remove(node)
     }
 
     pub(super) fn remove(&mut self, node: NodeId) -> Decision {
@@ -133,6 +186,7 @@ impl State {
         self.moves.retain(|partition, step| bound.contains_key(partition) || !step.leads_to(node));
         self.replace_elsewhere(node);
         self.removed.insert(node);
+        self.drop_role(node);
     }
 
     /// What is asked of one that is no member: it may have been done before, and the answer was lost.

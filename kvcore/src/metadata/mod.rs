@@ -5,9 +5,10 @@
 //!
 //! - `state`, `members`, `moves`, `scaling`: the [`State`] (members, the placement table and its epoch, moves
 //!   and splits in progress) and its transitions.
+//! - `roles`: ephemeral members and spares; `backups`: the latest scheduled backup.
 //! - `key_groups`: the rules that place related keys together.
 //! - `quotas`: limits on request rates and sizes, and the time of the last backup.
-//! - `change`: a [`Change`] is the only way to alter the state, and results in a [`Decision`].
+//! - `change`: a [`Change`] is the only way to alter the state, and results in a [`Decision`]. `encoding` serializes them.
 //! - `apply`: applies committed changes, which `store` writes to the engine.
 //! - `replica`: this node's replica of the group.
 //! - `watch`: publishes the state to the rest of the node ([`Watch`]).
@@ -16,13 +17,16 @@
 //! them. All progress of a move is stored here, so a new leader resumes it after failover.
 
 mod apply;
+mod backups;
 mod change;
+mod encoding;
 mod key_groups;
 mod members;
 mod moves;
 mod policy;
 mod quotas;
 mod replica;
+mod roles;
 mod scaling;
 mod state;
 mod store;
@@ -30,11 +34,13 @@ mod watch;
 
 #[cfg(feature = "rocksdb")]
 pub(crate) use apply::state_machine;
+pub use backups::BackupAttempt;
 pub use change::{Change, Decision, NewMember};
 pub use key_groups::KeyGroups;
 pub use policy::{Policy, Rights};
 pub use quotas::Quotas;
 pub use replica::{Metadata, MetadataOptions};
+pub use roles::{Ephemeral, Role};
 pub use scaling::{Scale, Split, SplitStep};
 pub use state::{Member, Move, State};
 pub use store::{stored, write as write_state};

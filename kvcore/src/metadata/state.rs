@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::backups::BackupAttempt;
 use super::change::{Change, Decision, NewMember};
 use super::key_groups::KeyGroups;
 use super::policy::Policy;
 use super::quotas::Quotas;
 use super::replica::Metadata;
+use super::roles::Ephemeral;
 use super::scaling::Scale;
 use crate::placement::{Assignment, Replica, Table, Weighted};
 use crate::types::config::{ClusterConfig, Rescale, Retune, Tuning};
@@ -37,7 +39,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether it is to hold replicas.
+    /// Whether it is neither leaving nor dead.
     pub fn stays(&self) -> bool {
         !self.leaving && !self.dead
     }
@@ -96,12 +98,18 @@ pub struct State {
     /// The rules for key groups. Stored after that, from level 9 on.
     #[serde(skip)]
     pub key_groups: KeyGroups,
-    /// The quotas. This and the next field are stored last, from level 10 on.
+    /// The quotas. This and the next field are stored after that, from level 10 on.
     #[serde(skip)]
     pub quotas: Arc<Quotas>,
     /// When the last complete backup was taken, in Unix milliseconds.
     #[serde(skip)]
     pub last_backup_ms: Option<u64>,
+    /// The ephemeral members. This and the next field are stored last, from level 11 on.
+    #[serde(skip)]
+    pub ephemeral: Ephemeral,
+    /// The latest scheduled backup.
+    #[serde(skip)]
+    pub backup: BackupAttempt,
 }
 
 impl State {
@@ -136,13 +144,40 @@ impl State {
             weight_milli: member.weight_milli,
             zone: member.zone.clone(),
         };
-        self.members.values().filter(|member| member.stays()).map(weighted).collect()
+        self.storing().map(weighted).collect()
     }
 
-    /// How many replicas each partition is to have with the members there are. A dead one counts: a death
-    /// never makes a group smaller.
+    /// Whether a node is a member that is neither leaving nor dead.
+    pub fn stays(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(Member::stays)
+    }
+
+    /// Whether a node has a replica of any partition, or is getting one.
+    pub fn holds(&self, node: NodeId) -> bool {
+        self.table.partitions.iter().any(|placed| placed.replica_on(node).is_some())
+            || self.moves.values().any(|step| step.leads_to(node))
+    }
+
+    /// Whether a member is dead and has no replicas left. Such a member fails no check and blocks nothing.
+    pub fn is_replaced(&self, member: &Member) -> bool {
+        member.dead && !self.holds(member.node)
+    }
+
+    /// The members that have not been [replaced](State::is_replaced).
+    pub fn active(&self) -> impl Iterator<Item = &Member> {
+        self.members.values().filter(|member| !self.is_replaced(member))
+    }
+
+    /// How many replicas each partition is to have with the members there are. A dead one counts until it is replaced,
+    /// so a death makes no group smaller. The exception is an ephemeral one during a drain, which it would block.
     pub fn replication_factor(&self) -> usize {
-        let staying = self.members.values().filter(|member| !member.leaving);
+        let drains = || {
+            self.members
+                .values()
+                .any(|it| !it.dead && self.is_draining(it.node) && self.holds(it.node))
+        };
+        let given_up = |member: &Member| member.dead && self.is_ephemeral(member.node) && drains();
+        let staying = self.active().filter(|member| !member.leaving && !given_up(member));
         usize::from(self.scaling().replication_factor).min(staying.count())
     }
 
@@ -238,6 +273,19 @@ impl State {
             Change::BackupDone { created_ms } => self.record_backup(created_ms),
             Change::Join { member, replaces } => self.join(member, replaces, 0),
             Change::JoinAt { member, replaces, level } => self.join(member, replaces, level),
+            Change::JoinEphemeral { member, replaces, level } => {
+                self.join_ephemeral(member, replaces, level)
+            }
+            Change::Reconfigure { node, zone, weight_milli, ephemeral } => {
+                self.reconfigure(node, zone, weight_milli, ephemeral)
+            }
+            Change::Assign { node, role } => self.assign(node, role),
+            Change::CancelLeave { node } => self.cancel_leave(node),
+            Change::RemoveEmpty { node } => self.remove_empty(node),
+            Change::BeginBackup { number, node, began_ms } => {
+                self.begin_backup(number, node, began_ms)
+            }
+            Change::EndBackup { number, failure } => self.end_backup(number, failure),
             Change::Raise { level, members } => self.raise(level, &members),
             Change::Access { change, session_key } => {
                 let allowed = level::require(self.level, level::ACCESS_CONTROL, "managing users");

@@ -6,7 +6,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::change::{FORMAT, encode, parse};
+use super::encoding::{FORMAT, encode, parse};
 use super::state::{Member, State};
 use crate::engine::{Batch, Family, View, keys};
 use crate::placement::{Assignment, Table};
@@ -98,6 +98,8 @@ pub fn write(state: &State, before: Option<&State>, batch: &mut Batch) -> Result
         scale: state.scale.clone(),
         quotas: state.quotas.clone(),
         last_backup_ms: state.last_backup_ms,
+        ephemeral: state.ephemeral.clone(),
+        backup: state.backup.clone(),
         members: Default::default(),
         policy: Default::default(),
     };

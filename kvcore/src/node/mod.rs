@@ -47,7 +47,8 @@ pub use admin::status::{MemberStatus, Report, Status};
 pub use admin::upgrade::{MemberLevel, UpgradeStatus};
 pub use compaction::CompactionStatus;
 pub use context::Departure;
-pub use lifecycle::start::Node;
+pub use lifecycle::running::Node;
+pub(crate) use lifecycle::supervisor::{Current, Supervisor};
 pub use offline::restore::restore;
 #[cfg(feature = "rocksdb")]
 pub use offline::salvage::{DoubtfulTransaction, Salvage, SalvageReport, SalvagedGroup, Survival};
@@ -60,4 +61,6 @@ pub use service::operator::top::{BusyCaller, BusyKey, Top};
 pub use service::operator::usage::{PrefixUsage, Usage};
 #[cfg(feature = "rocksdb")]
 pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
+pub(crate) use storage::network::with_recorded_settings;
+pub(crate) use storage::shared_users::{Note, SharedUsers};
 pub(crate) use storage::sharing::{SharedFile, SharedHost};

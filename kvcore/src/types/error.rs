@@ -141,6 +141,16 @@ impl Error {
         Error::new(Kind::Internal, message)
     }
 
+    /// The refusal of a node that is starting, stopped or no longer a member.
+    pub(crate) fn not_serving(cause: &str) -> Error {
+        Error::new(Kind::Unavailable, format!("the node is not serving: {cause}"))
+    }
+
+    /// Whether this is such a refusal, possibly of another node.
+    pub(crate) fn is_not_serving(&self) -> bool {
+        self.kind() == Kind::Unavailable && self.message().contains("the node is not serving")
+    }
+
     /// A group has no leader, perhaps because it has lost its quorum.
     pub(crate) fn no_leader(cause: &str) -> Error {
         Error::new(

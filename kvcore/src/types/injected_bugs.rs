@@ -59,6 +59,8 @@ pub enum Bug {
     IgnoredZones,
     /// A node gets its leaderships back at once, however often it has failed.
     NoLeaderBackoff,
+    /// Balancing moves ignore unreachable replicas and new members.
+    BalanceBeforeRepair,
 }
 
 /// Whether that bug is planted.

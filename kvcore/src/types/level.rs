@@ -37,8 +37,11 @@ pub const KEY_GROUPS: FeatureLevel = 9;
 /// The metadata holds quotas and the time of the last backup.
 pub const QUOTAS: FeatureLevel = 10;
 
+/// Members can be ephemeral, change their zone and weight, and cancel a leave. The metadata schedules backups.
+pub const DEPLOYS: FeatureLevel = 11;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = QUOTAS;
+pub const SUPPORTED: FeatureLevel = DEPLOYS;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

@@ -24,6 +24,7 @@ pub const NAMES: &[&str] = &[
     "ring",
     "plan",
     "leave",
+    "cancel_leave",
     "remove",
     "transfer",
     "tune",
@@ -124,6 +125,10 @@ pub enum Declared {
         timeout_ms: Option<u64>,
     },
     Leave {
+        node: String,
+        timeout_ms: Option<u64>,
+    },
+    CancelLeave {
         node: String,
         timeout_ms: Option<u64>,
     },
@@ -311,6 +316,11 @@ impl Declared {
                 let node = node.parse()?;
                 let options = within(timeout_ms);
                 Call::of(client.leave(node, options), call::value)
+            }
+            Declared::CancelLeave { node, timeout_ms } => {
+                let node = node.parse()?;
+                let options = within(timeout_ms);
+                Call::of(client.cancel_leave(node, options), call::value)
             }
             Declared::Remove { node, force, timeout_ms } => {
                 let node = node.parse()?;

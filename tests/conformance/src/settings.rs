@@ -17,6 +17,8 @@ pub struct Settings {
     join: Vec<String>,
     #[serde(default)]
     bootstrap: bool,
+    #[serde(default)]
+    ephemeral: bool,
     bootstrap_expect: Option<u16>,
     feature_level: Option<u8>,
     partitions: Option<u16>,
@@ -68,6 +70,7 @@ impl TryFrom<Settings> for NodeOptions {
             ..usual
         });
         options.bootstrap_expect = given.bootstrap_expect;
+        options.ephemeral = given.ephemeral;
         options.feature_level = given.feature_level;
         Ok(options)
     }

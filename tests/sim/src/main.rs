@@ -11,6 +11,7 @@ mod backups;
 mod checks;
 mod clients;
 mod coordination;
+mod deploys;
 mod faults;
 mod groups;
 mod machine;
@@ -46,6 +47,9 @@ pub struct Options {
     /// Nothing goes wrong.
     #[arg(long)]
     quiet: bool,
+    /// Instances are replaced by deploys, in place of the usual faults.
+    #[arg(long)]
+    deploys: bool,
     /// Each start of a node draws its own election timeout.
     #[arg(long)]
     mixed_timeouts: bool,

@@ -38,6 +38,7 @@ pub struct Seat {
     /// Set on the nodes that create the cluster.
     pub bootstrap_expect: Option<u16>,
     pub zone: Option<String>,
+    pub ephemeral: bool,
     /// Draws the election timeout of each start; without it the default holds.
     timeouts: Option<StdRng>,
 }
@@ -83,6 +84,7 @@ impl Seat {
             taken: false,
             bootstrap_expect: None,
             zone: None,
+            ephemeral: false,
             timeouts,
         }
     }
@@ -117,6 +119,7 @@ impl Seat {
             ..NodeConfig::default()
         };
         let mut config = NodeOptions::from(config);
+        config.ephemeral = self.ephemeral;
         config.bootstrap_expect =
             self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into());
         *self.life() = Life::Starting;

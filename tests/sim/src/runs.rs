@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use crate::Options;
-use crate::faults;
 use crate::machine;
 use crate::scenario::Told;
+use crate::{deploys, faults};
 
 /// Seconds of real time that a seed may take for each host, and the exit code of `timeout` after that.
 const SECONDS_PER_HOST: usize = 90;
@@ -72,6 +72,9 @@ fn tell(seed: u64, options: &Options, plant: Option<&str>) -> Result<Told, Strin
     command.arg("--hosts").arg(options.hosts.to_string());
     if options.quiet {
         command.arg("--quiet");
+    }
+    if options.deploys {
+        command.arg("--deploys");
     }
     if options.mixed_timeouts {
         command.arg("--mixed-timeouts");
@@ -141,10 +144,11 @@ impl Sum {
         };
         if let Some(violation) = violation {
             let mixed = if options.mixed_timeouts { " MIXED=1" } else { "" };
+            let deploys = if options.deploys { " DEPLOYS=1" } else { "" };
             match &options.plant {
                 None => {
                     println!(
-                        "seed {seed}: {violation}\n  again: make sim SEED={seed} HOSTS={}{mixed}\n",
+                        "seed {seed}: {violation}\n  again: make sim SEED={seed} HOSTS={}{mixed}{deploys}\n",
                         options.hosts
                     )
                 }
@@ -177,8 +181,10 @@ impl Sum {
         if self.compared == 0 || self.identified == 0 {
             return Err("no two replicas had applied the same: nothing was compared".into());
         }
+        let names: Vec<_> =
+            if options.deploys { deploys::names() } else { faults::names().collect() };
         let missed: Vec<String> =
-            faults::names().filter(|kind| !self.faults.contains_key(kind)).collect();
+            names.into_iter().filter(|kind| !self.faults.contains_key(kind)).collect();
         match options.quiet || options.seeds < MANY || missed.is_empty() {
             true => Ok(()),
             false => Err(format!("never happened: {}", missed.join(", "))),

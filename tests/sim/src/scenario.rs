@@ -19,7 +19,7 @@ use crate::nodes::{PARTITIONS, Seat, address};
 use crate::retries::Retries;
 use crate::scaling::{Batches, Scaling};
 use crate::transactions::{self, Transactions};
-use crate::{checks, partial, sustained};
+use crate::{checks, deploys, partial, sustained};
 
 /// For how long there is trouble.
 const TROUBLE: Duration = Duration::from_secs(30);
@@ -62,6 +62,7 @@ pub fn tell(seed: u64, options: &Options) -> Told {
         machine::keep_steps();
     }
     let mut told = Told::default();
+    let run = if options.deploys { deploys::run } else { run };
     told.violation = run(seed, options, &mut told).err();
     told.simulated = machine::elapsed();
     told.trace = format!("{:016x}", machine::trace());
@@ -225,7 +226,7 @@ pub fn whole(seats: &[Seat], client: &Client) -> Result<(), String> {
 }
 
 /// Reads all that was ever written: an acknowledged write is there for good. What each partition counts in the end.
-fn look_again(client: &Client, seen: &mut Vec<Seen>) -> Result<Vec<u64>, String> {
+pub fn look_again(client: &Client, seen: &mut Vec<Seen>) -> Result<Vec<u64>, String> {
     let mut rounds: Vec<u64> = seen.iter().map(|one| one.round).collect();
     rounds.dedup();
     rounds.sort_unstable();

@@ -59,6 +59,11 @@ uint64_t number(struct call *call, const cJSON *value)
     return (uint64_t)value->valuedouble;
 }
 
+static distkv_error *set_ephemeral(distkv_options *options, bool value)
+{
+    return distkv_options_set(options, "ephemeral", value ? "true" : "false");
+}
+
 /* The settings that C has, by the names that scripts have for them. */
 static const struct {
     const char *name;
@@ -96,6 +101,7 @@ static const struct {
     {.name = "vnodes", .u32 = distkv_options_set_vnodes},
     {.name = "bootstrap_expect", .u32 = distkv_options_set_bootstrap_expect},
     {.name = "feature_level", .u32 = distkv_options_set_feature_level},
+    {.name = "ephemeral", .flag = set_ephemeral},
     {.name = "zone", .text = distkv_options_set_zone},
     {.name = "weight", .fraction = distkv_options_set_weight},
     {.name = "memory_limit", .u64 = distkv_options_set_memory_limit},

@@ -196,6 +196,16 @@ static void call_leave(struct call *call)
     }
 }
 
+static void call_cancel_leave(struct call *call)
+{
+    const char *node = text(call, "node");
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_cancel_leave_async(call->client, node, call->options), take_nothing);
+    } else if (ready(call)) {
+        call->error = distkv_client_cancel_leave(call->client, node, call->options);
+    }
+}
+
 static void call_remove(struct call *call)
 {
     const char *node = text(call, "node");
@@ -454,6 +464,7 @@ const struct verb declared_verbs[] = {
     {"ring", CLIENT, call_ring, true},
     {"plan", CLIENT, call_plan, true},
     {"leave", CLIENT, call_leave, true},
+    {"cancel_leave", CLIENT, call_cancel_leave, true},
     {"remove", CLIENT, call_remove, true},
     {"transfer", CLIENT, call_transfer, true},
     {"tune", CLIENT, call_tune, true},

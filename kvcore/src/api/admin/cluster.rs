@@ -13,12 +13,19 @@ use crate::types::config::{Rescale, Retune, Tuning, weight_milli};
 use crate::types::{Error, Kind, NodeId, PartitionId, Result};
 
 impl Client {
-    /// Returns the status of the responding node and its cluster.
+    /// Returns the status of the responding node and its cluster. For a shared store, that is the directory's node.
     ///
     /// # Errors
     /// `Unavailable`, `Closed`, `Cancelled`.
     pub fn status(&self) -> Op<Status> {
-        self.report(false, |report| Ok(report.status))
+        if !self.is_shared_store() {
+            return self.report(false, |report| Ok(report.status));
+        }
+        let timeout = self.default_timeout();
+        self.start(move |client| async move {
+            let answer = client.ask_endpoint(message::Describe::default().into(), timeout).await?;
+            Ok(node::parse::<Report>(&message::Described::try_from(answer)?.json)?.status)
+        })
     }
 
     /// The members of the cluster.
@@ -87,6 +94,15 @@ impl Client {
     /// others are down; `Unavailable`, `Timeout`, `Closed`, `Cancelled`.
     pub fn leave(&self, node: NodeId, options: CallOptions) -> Op<()> {
         self.manage(manage::Action::Leave(message::Leave { node: node.0 }), &options)
+    }
+
+    /// Cancels a member's [`leave`](Client::leave), so that it stays and gets its share of the replicas back. Does nothing
+    /// if it is not leaving.
+    ///
+    /// # Errors
+    /// `NotFound` if it has already left; `Unsupported` below feature level 11; `Unavailable`, `Timeout`, `Closed`, `Cancelled`.
+    pub fn cancel_leave(&self, node: NodeId, options: CallOptions) -> Op<()> {
+        self.manage(manage::Action::CancelLeave(message::Leave { node: node.0 }), &options)
     }
 
     /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.

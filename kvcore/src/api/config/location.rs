@@ -154,7 +154,7 @@ fn parse_place(text: &str) -> Result<Place> {
 fn parse_setting(place: &Place, pair: &str) -> Result<(&'static str, SettingValue)> {
     let (scope, excluded): (_, &[&str]) = match place {
         Place::Endpoints(_) => (SettingScope::Client, &[]),
-        Place::Directory(_) => (SettingScope::Both, &["data_dir", "token", "tls_server_name"]),
+        Place::Directory(_) => (SettingScope::Both, &["data_dir", "token"]),
     };
     let known = || Setting::all(scope).filter(|row| !excluded.contains(&row.name));
     let (name, value) =

@@ -10,7 +10,9 @@ pub(in crate::api) static TABLE: &[Setting] = &[
                free port",
         default: "127.0.0.1:0",
         scope: SettingScope::Node,
-        apply: Apply::Text(|s, v| (s.node.listen, s.audience_chosen) = (v, true)),
+        apply: Apply::Text(|s, v| {
+            (s.node.listen, s.node.listen_chosen, s.audience_chosen) = (v, true, true)
+        }),
     },
     Setting {
         name: "advertise",
@@ -31,7 +33,8 @@ pub(in crate::api) static TABLE: &[Setting] = &[
     Setting {
         name: "join",
         value_name: "HOST:PORT,..",
-        help: "Addresses of members of the cluster to join; any one is enough",
+        help: "Addresses of members of the cluster to join; any one is enough, and a name stands \
+               for all its addresses",
         default: "none; a node without data bootstraps a new cluster",
         scope: SettingScope::Node,
         apply: Apply::Addresses(|s, v| s.node.join = v),
@@ -198,6 +201,47 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         apply: Apply::Bool(|s, v| s.node.rebuild = v),
     },
     Setting {
+        name: "ephemeral",
+        value_name: "BOOL",
+        help: "The disk ends with this instance: closing moves its replicas to other members, \
+               and instances beyond those needed hold no data",
+        default: "false",
+        scope: SettingScope::Node,
+        apply: Apply::Bool(|s, v| s.node.ephemeral = v),
+    },
+    Setting {
+        name: "drain_timeout",
+        value_name: "DURATION",
+        help: "Seconds that closing an ephemeral node may take to move its replicas",
+        default: "25",
+        scope: SettingScope::Node,
+        apply: Apply::Seconds(|s, v| s.node.drain_timeout = Some(v)),
+    },
+    Setting {
+        name: "backup_dir",
+        value_name: "DIR",
+        help: "Directory for scheduled backups; one of the members that have it takes each",
+        default: "none",
+        scope: SettingScope::Node,
+        apply: Apply::Path(|s, v| s.node.backup.dir = Some(v)),
+    },
+    Setting {
+        name: "backup_interval",
+        value_name: "DURATION",
+        help: "Seconds between two scheduled backups",
+        default: "3600",
+        scope: SettingScope::Node,
+        apply: Apply::Seconds(|s, v| s.node.backup.interval = v),
+    },
+    Setting {
+        name: "backup_keep",
+        value_name: "N",
+        help: "Number of this cluster's scheduled backups to keep in the directory",
+        default: "24",
+        scope: SettingScope::Node,
+        apply: Apply::Integer(|s, v| v.try_into().map(|v| s.node.backup.keep = v)),
+    },
+    Setting {
         name: "timeout",
         value_name: "DURATION",
         help: "Timeout in seconds for connecting, and the default timeout of each call",
@@ -257,9 +301,10 @@ pub(in crate::api) static TABLE: &[Setting] = &[
     Setting {
         name: "tls_server_name",
         value_name: "NAME",
-        help: "Name that the nodes' certificates must have, for tunnels and load balancers",
+        help: "Name that the nodes' certificates must have, for tunnels, load balancers and \
+               nodes that share a certificate",
         default: "the host that is connected to",
-        scope: SettingScope::Client,
+        scope: SettingScope::Both,
         apply: Apply::Text(|s, v| s.credentials.tls.server_name = Some(v)),
     },
     Setting {

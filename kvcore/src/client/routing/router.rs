@@ -11,16 +11,17 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
 use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub(crate) use self::seed::RouterSeed;
 use super::layout::KnownLayout;
-use crate::rpc::message::{self, reply, request};
+use crate::rpc::message::{self, reply};
 use crate::rpc::{Peer, Pool, convert};
+use crate::types::config::is_dns_name;
 use crate::types::{ClusterId, Error, Kind, NodeId, PartitionId, Result};
 
 /// How long taking a new picture may take.
@@ -172,6 +173,10 @@ impl Router {
         self.0.endpoints.read().clone()
     }
 
+    pub(in crate::client) fn first_endpoint(&self) -> Peer {
+        self.0.pool.address_peer(self.0.endpoints.read().first().map_or("", String::as_str))
+    }
+
     /// The partitions.
     pub(in crate::client) fn layout(&self) -> KnownLayout {
         self.0.layout.clone()
@@ -318,16 +323,30 @@ impl Router {
         });
     }
 
+    /// Drops the link to a node that does not serve, so that a name leads to another of its addresses next time.
+    fn ask_routes(
+        &self,
+        peer: Peer,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<reply::Body>> {
+        peer.call(message::Route {}.into(), timeout).inspect_err(move |error| {
+            if error.is_not_serving()
+                && self.0.endpoints.read().iter().any(|endpoint| is_dns_name(endpoint))
+                && let Some(node) = peer.caller().and_then(|caller| caller.node)
+            {
+                self.0.pool.disconnect(node);
+            }
+        })
+    }
+
     /// Asks everybody for routes at once, and takes the first answer.
     async fn look(&self, timeout: Duration) -> Result<()> {
         let mut peers = self.members();
         peers.extend(
             self.0.endpoints.read().iter().map(|endpoint| self.0.pool.address_peer(endpoint)),
         );
-        let mut answers: FuturesUnordered<_> = peers
-            .into_iter()
-            .map(|peer| peer.call(request::Body::Route(message::Route {}), timeout))
-            .collect();
+        let mut answers: FuturesUnordered<_> =
+            peers.into_iter().map(|peer| self.ask_routes(peer, timeout)).collect();
         let mut last = Error::new(Kind::Unavailable, "no node address is known");
         while let Some(answer) = answers.next().await {
             let taken = answer.and_then(|reply| match reply {
@@ -351,9 +370,7 @@ impl Router {
     /// Takes the first routes from the endpoints, and checks that all that answer belong to one cluster.
     async fn discover(&self, timeout: Duration) -> Result<()> {
         let endpoints = self.0.endpoints.read().clone();
-        let ask = |endpoint: &String| {
-            self.0.pool.address_peer(endpoint).call(message::Route {}.into(), timeout)
-        };
+        let ask = |endpoint: &String| self.ask_routes(self.0.pool.address_peer(endpoint), timeout);
         let mut answers: FuturesUnordered<_> = endpoints.iter().map(ask).collect();
         let mut found = Err(Error::new(Kind::Unavailable, "no node address is known"));
         // Until one endpoint has answered, the calls' own timeouts end the wait.

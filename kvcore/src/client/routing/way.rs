@@ -23,10 +23,10 @@ impl Way {
             }
             Way::Here(_) => error,
             Way::Routed(router) => {
-                // A call that any node can answer needs no new routes while there is a link.
+                // A call that any node can answer needs no new routes while there is a link to one that serves.
                 if elsewhere(error.kind())
                     && !error.is_blocked()
-                    && (partition.is_some() || !router.is_linked())
+                    && (partition.is_some() || !router.is_linked() || error.is_not_serving())
                 {
                     router.failed(partition);
                 }

@@ -5,18 +5,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use serde::Serialize;
 
 use super::availability::under_replicated;
 use crate::metadata::State;
 use crate::node::context::{ClusterView, Disk};
+use crate::node::health::report;
 use crate::node::host::Host;
 use crate::node::quotas::QuotaUsage;
 use crate::node::rebalance::metadata_voters;
 use crate::node::storage::space::Level;
 use crate::raft::Group;
 use crate::rpc::{convert, message};
-use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
+use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result, level};
 
 /// How many partitions a message lists.
 const LISTED: usize = 16;
@@ -117,6 +119,9 @@ pub(crate) async fn check(
             full,
             stalled: disk.is_stalled(),
             current: current(host, disk),
+            bytes: report::own(cluster, host, disk).bytes,
+            drain_bytes: cluster.presence.drain_bytes,
+            backs_up: cluster.presence.backs_up,
             ..message::Pong::default()
         },
     );
@@ -153,16 +158,35 @@ pub(crate) async fn check(
             .find_map(|replica| replica.check_restored().err())
             .map(|error| error.to_string()),
     );
-    for member in state.members.values() {
+    for member in state.active() {
         let problem = match pongs.get(&member.node) {
+            None if state.is_spare(member.node) && !state.holds(member.node) => continue,
             None => "does not answer; start or remove it",
             Some(pong) if pong.full => "has a full disk",
             Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",
+            Some(message::Pong { bytes, drain_bytes: Some(limit), .. }) if bytes > limit => {
+                &format!(
+                    "holds {}, but a drain may move only {} in time; raise drain_timeout and the grace period, or add instances",
+                    ByteSize(*bytes),
+                    ByteSize(*limit)
+                )
+            }
             Some(_) => continue,
         };
         problems.push(format!("node {} at {} {problem}", member.node, member.address));
     }
-    if !metadata_voters::expected(&state, &voting).is_subset(&current) {
+    if pongs.values().any(|pong| pong.backs_up) {
+        let allowed = level::require(state.level, level::DEPLOYS, "backup_dir");
+        problems.extend(allowed.err().map(|error| error.to_string()));
+        problems.extend(
+            state
+                .backup
+                .failure
+                .iter()
+                .map(|cause| format!("the last scheduled backup failed {cause}")),
+        );
+    }
+    if !metadata_voters::expected(&state, &voting, &cluster.routable()).is_subset(&current) {
         problems.push("a metadata voter is not up to date".into());
     }
     problems.extend(list("under-replicated partitions", under_replicated(&state)));

@@ -27,7 +27,7 @@ use super::health::report;
 use super::health::report::{Size, sizes};
 use super::host::Host;
 use super::rebalance::plan::{Proposal, decides, propose, running};
-use super::rebalance::{metadata_voters, split_policy};
+use super::rebalance::{metadata_voters, spares, split_policy};
 use crate::metadata::{Change, Member, State};
 use crate::placement::{Replica, Step};
 use crate::raft::blocking;
@@ -52,6 +52,8 @@ pub(super) async fn describe(
 ) -> Result<message::Described> {
     let (state, mut described) = (cluster.state(), message::Described::default());
     let mut report = status::report(cluster, host, disk);
+    // The node may have been removed since the request was admitted.
+    cluster.check_joined()?;
     report.status.lagging += availability::unplaced(state, cluster.node).await?;
     let sizes = if asked.ring || asked.scaling {
         sizes(cluster, host, disk).await
@@ -226,6 +228,7 @@ impl WhatIf {
                 "the plan removes every node, so nobody would be left; keep at least one",
             ));
         }
+        spares::assume_promoted(&mut assumed);
         Ok(WhatIf { state: assumed, names })
     }
 }
@@ -265,6 +268,9 @@ pub(super) async fn manage(
                 Error::internal("the plan request was interrupted").because(error)
             })??;
             Change::Leave { node }
+        }
+        Some(manage::Action::CancelLeave(leave)) => {
+            Change::CancelLeave { node: NodeId(leave.node) }
         }
         Some(manage::Action::Remove(remove)) => {
             let node = NodeId(remove.node);
@@ -307,7 +313,9 @@ pub(super) async fn manage(
         }
     };
     cluster.decide(&change, timeout).await.map_err(|error| match &change {
-        Change::Leave { node } | Change::Remove { node } => error.with("node", node),
+        Change::Leave { node } | Change::CancelLeave { node } | Change::Remove { node } => {
+            error.with("node", node)
+        }
         Change::Prefer { partition, node } => {
             error.with("partition", partition.0).with("node", node)
         }
@@ -329,7 +337,7 @@ pub(super) async fn manage(
 /// The members that can be reached, if need be by trying once more: one that has come just now may have no link yet.
 async fn present(cluster: &ClusterView) -> BTreeSet<NodeId> {
     let (state, mut present) = (cluster.state(), cluster.reachable());
-    let missing = state.members.keys().filter(|node| !present.contains(node));
+    let missing = state.active().map(|it| &it.node).filter(|node| !present.contains(node));
     let dials = missing.map(|node| {
         let peer = cluster.pool.node(*node);
         async move { peer.connect(DIAL).await.is_ok().then_some(*node) }
@@ -350,7 +358,7 @@ fn check_leave(
     node: NodeId,
     alive: &BTreeSet<NodeId>,
 ) -> Result<()> {
-    let others = state.members.values().filter(|member| member.node != node);
+    let others = state.active().filter(|member| member.node != node);
     let down: Vec<String> = others
         .filter(|member| !alive.contains(&member.node))
         .map(|member| member.node.to_string())
@@ -365,6 +373,7 @@ fn check_leave(
         member.dead |= !alive.contains(&member.node);
         member.leaving |= member.node == node;
     }
+    spares::assume_promoted(&mut then);
     let voters = metadata_voters::choose(&then, voting);
     let left = then.members.values().filter(|m| voters.contains(&m.metadata) && !m.dead).count();
     let partitions = state.table.iter().map(|(partition, _)| partition);

@@ -23,7 +23,7 @@ use crate::types::{Error, Kind, Result};
 pub struct UpgradeStatus {
     /// The level in force.
     pub level: u32,
-    /// Every member.
+    /// Every member, without dead ones that hold no replica.
     pub members: Vec<MemberLevel>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn run(
 ) -> Result<message::Upgraded> {
     let state = cluster.state();
     let pongs = cluster.survey(message::Ping::default()).await;
-    let members = state.members.values().map(|member| MemberLevel {
+    let members = state.active().map(|member| MemberLevel {
         id: member.node.to_string(),
         address: member.address.clone(),
         supported: match member.node == cluster.node {
@@ -93,7 +93,12 @@ fn check_support(member: &MemberLevel, needed: u32) -> Result<()> {
 }
 
 async fn raise(cluster: &ClusterView, disk: &Disk, state: &State, timeout: Duration) -> Result<()> {
-    let members: Vec<_> = state.members.keys().copied().collect();
+    // Their directories cannot be locked, so they must not return.
+    for member in state.members.values().filter(|member| state.is_replaced(member)) {
+        cluster.decide(&Change::Remove { node: member.node }, timeout).await?;
+        tracing::info!(node = %member.node, "removed a dead member without replicas");
+    }
+    let members: Vec<_> = state.active().map(|member| member.node).collect();
     let request = message::PrepareLevel { level: SUPPORTED.into() };
     let others = members.iter().filter(|node| **node != cluster.node);
     let prepared: Vec<_> =

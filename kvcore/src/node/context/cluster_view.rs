@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::Presence;
 use crate::metadata::{Change, Decision, Metadata, State};
 use crate::rpc::Pool;
 use crate::rpc::message::{self, executed, reply, request};
@@ -36,6 +37,20 @@ pub(crate) struct Vitals {
     pub(crate) clock_offset_ms: i64,
     /// The sizes of the prefixes with quotas, in the partitions that it leads.
     pub(crate) prefix_sizes: Vec<message::PrefixSize>,
+    /// This and the later fields are described in [`message::Pong`].
+    pub(crate) uptime: Option<Duration>,
+    pub(crate) first_start: bool,
+    pub(crate) newcomer: bool,
+    pub(crate) leaving: bool,
+    pub(crate) closing: bool,
+    pub(crate) drain_bytes: Option<u64>,
+}
+
+impl Vitals {
+    /// Whether the node has run so briefly that it may be a script, or in a crash loop.
+    pub(crate) fn is_new(&self, state: &State) -> bool {
+        self.uptime.is_some_and(|uptime| uptime < state.tuning.probation())
+    }
 }
 
 /// This node's identity, its replica of the metadata and its links to the other members.
@@ -47,6 +62,7 @@ pub(crate) struct ClusterView {
     pub(crate) timers: Timers,
     pub(crate) pool: Pool,
     pub(crate) metadata: Metadata,
+    pub(crate) presence: Presence,
     /// The latest health report of each member with a link.
     pub(crate) vitals: Mutex<BTreeMap<NodeId, Vitals>>,
     /// When the access policy here was last known to be the latest.
@@ -57,6 +73,17 @@ impl ClusterView {
     /// The latest metadata on this node.
     pub(crate) fn state(&self) -> Arc<State> {
         self.metadata.state()
+    }
+
+    /// # Errors
+    /// `Unavailable` until the metadata here includes this node's join. Before that it is empty or long out of date.
+    pub(crate) fn check_joined(&self) -> Result<()> {
+        match self.state().members.contains_key(&self.node) {
+            true => Ok(()),
+            false => {
+                Err(Error::not_serving("it has not loaded the cluster metadata yet; retry later"))
+            }
+        }
     }
 
     /// The other members that report a stalled disk.
@@ -115,10 +142,11 @@ impl ClusterView {
         roomy
     }
 
-    /// Sends a ping to every other member, and returns the answers that came in time.
+    /// Sends a ping to every other active member, and returns the answers that came in time.
     pub(crate) async fn survey(&self, ping: message::Ping) -> BTreeMap<NodeId, message::Pong> {
         let (state, timeout) = (self.state(), self.timers.for_network(Duration::from_secs(1)));
-        let asked = state.members.keys().filter(|node| **node != self.node).map(|&node| {
+        let others = state.active().map(|member| member.node).filter(|node| *node != self.node);
+        let asked = others.map(|node| {
             let answer = self.pool.node(node).call(ping.clone().into(), timeout);
             async move { Some((node, answer.await.ok()?.try_into().ok()?)) }
         });

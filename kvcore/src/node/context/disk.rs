@@ -7,6 +7,9 @@ use crate::metadata::State;
 use crate::node::storage::Storage;
 use crate::node::storage::space::Space;
 
+/// The rate limit while ephemeral members are being replaced: in effect none.
+const FULL_SPEED: u64 = 2 << 30;
+
 /// The log and the engine, the free space, and whether writes make progress. An in-memory node has one too.
 pub(crate) struct Disk {
     pub(crate) storage: Arc<Storage>,
@@ -22,6 +25,9 @@ impl Disk {
 
     /// The bytes per second at which this node may copy replicas.
     pub(crate) fn move_rate(&self, state: &State) -> u64 {
+        if state.is_evacuating() {
+            return FULL_SPEED;
+        }
         let own = self.storage.config().snapshot_rate;
         match state.tuning.move_rate {
             0 => own,

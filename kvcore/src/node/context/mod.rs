@@ -11,6 +11,7 @@
 mod cluster_view;
 mod departure;
 mod disk;
+mod presence;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -19,6 +20,7 @@ pub(super) use self::cluster_view::{ClusterView, Vitals};
 pub(super) use self::departure::Departed;
 pub use self::departure::Departure;
 pub(super) use self::disk::Disk;
+pub(super) use self::presence::Presence;
 use super::compaction::Compaction;
 use super::host::Host;
 use super::outbox::Outbox;

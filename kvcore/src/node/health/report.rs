@@ -34,6 +34,12 @@ impl From<&message::Pong> for Vitals {
             memory_room: pong.memory_room,
             leaderless: pong.leaderless.clone(),
             prefix_sizes: pong.prefix_sizes.clone(),
+            uptime: pong.uptime_ms.map(Duration::from_millis),
+            first_start: pong.first_start,
+            newcomer: pong.newcomer,
+            leaving: pong.leaving,
+            closing: pong.closing,
+            drain_bytes: pong.drain_bytes,
             ..Vitals::default()
         }
     }
@@ -50,6 +56,12 @@ pub(crate) fn own(cluster: &ClusterView, host: &Host, disk: &Disk) -> Vitals {
         room: disk.space.room(),
         memory_room: disk.storage.memory_room(),
         leaderless: leaderless(cluster, host),
+        uptime: Some(cluster.presence.started.elapsed()),
+        first_start: cluster.presence.first_start,
+        newcomer: cluster.presence.newcomer.load(Ordering::Relaxed),
+        leaving: cluster.state().members.get(&cluster.node).is_some_and(|me| me.leaving),
+        closing: cluster.presence.closing.load(Ordering::Relaxed),
+        drain_bytes: cluster.presence.drain_bytes,
         ..Vitals::default()
     }
 }

@@ -8,18 +8,23 @@
 //! creates the cluster only if it sees no other flag. Of two such nodes, the one that probes later sees the other's flag.
 //! A node clears its flag while it sees that of a lower id, so one of them proceeds. With `bootstrap_expect` every address
 //! must answer, so neither a network partition nor a wiped disk can hide a flag or an existing cluster.
+//!
+//! With one name for many nodes, DNS may show each of them a different part. A node then also needs all that it has found
+//! to have found the same. Two such sets overlap if `bootstrap_expect` exceeds half of the nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use itertools::Itertools;
 use tokio::time::Instant;
 
+use super::discovery::{Contact, Discovery};
 use crate::metadata::{Change, Metadata, NewMember};
 use crate::node::context::ClusterView;
 use crate::node::storage::identity::Place;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::{Pool, Probed, convert};
-use crate::types::config::{ClusterConfig, NodeOptions};
+use crate::types::config::{ClusterConfig, NodeOptions, is_dns_name};
 use crate::types::level::{self, FeatureLevel};
 use crate::types::{ClusterId, Error, Kind, NodeId, ReplicaId, Result, Seam};
 
@@ -52,24 +57,22 @@ impl Seeker<'_> {
     /// `Unavailable` if nobody to join answered in time; what the cluster refused the node with.
     pub(crate) async fn find(&self, deadline: Instant) -> Result<Place> {
         let config = self.config;
-        let (mut flag, mut cluster_seen) = (config.join.is_empty() || config.bootstrap, false);
-        let mut report = Instant::now() + REPORT;
+        let former = config.former.as_ref().map(|(cluster, _)| *cluster);
+        let mut cluster_seen = former.is_some();
+        let mut flag = !cluster_seen && (config.join.is_empty() || config.bootstrap);
+        let (mut discovery, mut report) =
+            (Discovery::new(self.pool, config), Instant::now() + REPORT);
         loop {
             self.pool.set_bootstrapping(flag);
-            let probes = futures::future::join_all(
-                config.join.iter().map(|address| self.pool.probe(address)),
-            )
-            .await;
-            let members: Vec<_> = config
-                .join
+            let contacts = discovery.probe().await;
+            self.pool.set_discovered(hash(&self.nodes(&contacts)));
+            let members: Vec<_> = contacts
                 .iter()
-                .zip(&probes)
-                .filter_map(|(address, probe)| Some((address, probe.as_ref().ok()?.cluster?)))
+                .filter_map(|it| Some((&it.address, it.probe.as_ref().ok()?.cluster?)))
+                .filter(|(_, cluster)| former.is_none_or(|former| former == *cluster))
                 .collect();
-            let flags = probes
-                .iter()
-                .flatten()
-                .filter(|other| other.bootstrapping && other.node != self.node);
+            let flags =
+                answers(&contacts).filter(|other| other.bootstrapping && other.node != self.node);
             let rival = flags.map(|other| other.node).min();
             let flagged = std::mem::take(&mut flag);
             cluster_seen |= !members.is_empty();
@@ -78,7 +81,7 @@ impl Seeker<'_> {
                     Ok(place) => return Ok(place),
                     Err(error) => error,
                 }
-            } else if let Err(error) = self.check_bootstrap(&probes) {
+            } else if let Err(error) = self.check_bootstrap(&contacts) {
                 error
             } else if flagged && rival.is_none() {
                 return Ok(Place {
@@ -114,13 +117,11 @@ impl Seeker<'_> {
     /// # Errors
     /// `WrongCluster`.
     pub(crate) async fn check(&self, ours: ClusterId) -> Result<()> {
-        let probes = futures::future::join_all(
-            self.config.join.iter().map(|address| self.pool.probe(address)),
-        )
-        .await;
-        for (address, probe) in self.config.join.iter().zip(probes) {
+        for Contact { address, probe, .. } in Discovery::new(self.pool, self.config).probe().await {
             match probe {
-                Ok(Probed { cluster: Some(theirs), .. }) if theirs != ours => {
+                Ok(Probed { cluster: Some(theirs), .. })
+                    if theirs != ours && self.config.former.is_none() =>
+                {
                     return Err(Error::new(
                         Kind::WrongCluster,
                         "the data directory belongs to another cluster than the join address; check data_dir and join",
@@ -136,24 +137,26 @@ impl Seeker<'_> {
         Ok(())
     }
 
+    /// The nodes that have answered, and this one.
+    fn nodes(&self, contacts: &[Contact]) -> BTreeSet<NodeId> {
+        answers(contacts).map(|probe| probe.node).chain([self.node]).collect()
+    }
+
     /// Whether enough nodes answered for this one to create a cluster.
-    fn check_bootstrap(&self, probes: &[Result<Probed>]) -> Result<()> {
+    fn check_bootstrap(&self, contacts: &[Contact]) -> Result<()> {
         let config = self.config;
+        let errors = || contacts.iter().filter_map(|it| it.probe.as_ref().err());
         // A node that refuses this one's credentials may belong to the cluster.
-        if let Some(denial) = probes
-            .iter()
-            .filter_map(|probe| probe.as_ref().err())
-            .find(|error| error.kind().is_denial())
-        {
+        if let Some(denial) = errors().find(|error| error.kind().is_denial()) {
             return Err(denial.again());
         }
         if config.bootstrap_expect.is_none() && (config.bootstrap || config.join.is_empty()) {
             return Ok(());
         }
-        if let Some(cause) = probes.iter().find_map(|probe| probe.as_ref().err()) {
+        if let Some(cause) = errors().next() {
             let Some(expected) = config.bootstrap_expect else { return Err(cause.again()) };
-            let missing = config.join.iter().zip(probes).filter(|(_, probe)| probe.is_err());
-            let missing: Vec<_> = missing.map(|(address, _)| address.as_str()).collect();
+            let missing = contacts.iter().filter(|it| it.probe.is_err());
+            let missing: Vec<_> = missing.map(|it| it.address.as_str()).dedup().collect();
             return Err(Error::new(
                 cause.kind(),
                 "bootstrap needs every node in join; start the missing ones",
@@ -162,10 +165,17 @@ impl Seeker<'_> {
             .with("missing", missing.join(","))
             .because(cause.again()));
         }
-        let nodes: BTreeSet<_> =
-            probes.iter().flatten().map(|probe| probe.node).chain([self.node]).collect();
+        let nodes = self.nodes(contacts);
+        let agreed = contacts.iter().all(|it| !it.shares_name)
+            || answers(contacts).all(|other| other.discovered == hash(&nodes));
         match config.bootstrap_expect {
-            Some(expected) if nodes.len() >= expected.into() => Ok(()),
+            Some(expected) if nodes.len() >= expected.into() && agreed => Ok(()),
+            Some(expected) if config.join.iter().any(|entry| is_dns_name(entry)) => Err(Error::new(
+                Kind::Unavailable,
+                "the expected nodes have not all found each other; the name in join must list every one, also those that are not ready",
+            )
+            .with("nodes", nodes.len())
+            .with("bootstrap_expect", expected)),
             Some(expected) => Err(Error::new(
                 Kind::InvalidArgument,
                 "join lists fewer nodes than expected; add the others",
@@ -228,6 +238,7 @@ impl Seeker<'_> {
             partitions: config.founding.partitions.map(u32::from),
             replication_factor: config.founding.replication_factor.map(u32::from),
             vnodes: config.founding.vnodes,
+            ephemeral: config.ephemeral,
             supported_level: level::SUPPORTED.into(),
         };
         let reply::Body::Joined(joined) = peer.call(request::Body::Join(join), JOIN).await? else {
@@ -243,6 +254,15 @@ impl Seeker<'_> {
             level: level::known(joined.level)?,
         })
     }
+}
+
+fn answers(contacts: &[Contact]) -> impl Iterator<Item = &Probed> {
+    contacts.iter().filter_map(|contact| contact.probe.as_ref().ok())
+}
+
+/// Ids are random, so their sum identifies a set.
+fn hash(nodes: &BTreeSet<NodeId>) -> u64 {
+    nodes.iter().fold(0, |sum, node| sum.wrapping_add(node.0))
 }
 
 /// Whether asking again would bring the same answer.

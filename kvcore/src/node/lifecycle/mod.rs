@@ -1,18 +1,26 @@
 //! Start-up, bootstrap, readiness and shutdown.
 //!
-//! - `start` starts and stops the node, `tasks` starts its background tasks, and `storage` closes its storage.
-//! - `bootstrap` joins or creates a cluster.
+//! - `start` starts the node, `running` stops it, `tasks` starts its background tasks, and `storage` closes its storage.
+//! - `bootstrap` joins or creates a cluster, among the nodes that `discovery` finds.
+//! - `settings` publishes and records the node's settings; `backups` takes the scheduled backups.
+//! - `supervisor` owns the node for its host. It has an ephemeral one rejoin after a removal, and `drain` before it stops.
 //! - `readiness` decides when the node has started and when it is ready.
 //! - `incarnation` detects rolled-back data directories and duplicate node ids.
 //! - `rebuild` replaces a member whose directory is rolled back or corrupt.
 //! - `removal` stops serving after removal from the cluster or a fatal failure.
 
+mod backups;
 pub(super) mod bootstrap;
+mod discovery;
+mod drain;
 pub(super) mod incarnation;
 mod listen;
 pub(super) mod readiness;
 mod rebuild;
 pub(super) mod removal;
-pub(super) mod start;
+pub(super) mod running;
+mod settings;
+mod start;
 mod storage;
+pub(super) mod supervisor;
 mod tasks;

@@ -3,21 +3,26 @@
 //! A node is ready once it votes in its share of the under-replicated groups, and as long as every partition serves through
 //! it. The first condition is checked only until it holds: a later repair must not take healthy nodes out of service.
 //! With its share, a node can serve as long as any partition serves through it.
+//!
+//! A newcomer also waits for the repairs that it can take, because a deploy stops the next member as soon as it is ready.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::removal;
+use super::{removal, settings};
 use crate::node::admin::availability::{leaderless, under_replicated, unplaced};
 use crate::node::context::{ClusterView, Departed, Disk};
 use crate::node::host::Host;
 use crate::node::rebalance::metadata_voters;
 use crate::node::rebalance::plan::decides;
 use crate::node::service::dispatch::Handlers;
+use crate::rpc::message;
 use crate::types::config::NodeOptions;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Kind, NodeId, Result};
 
 /// How long a node that comes back waits for its partitions to have leaders, before it says that it
 /// is ready all the same: the others may have to be started first.
@@ -50,6 +55,8 @@ impl Readiness {
         handlers: Arc<Handlers>,
         expected: Option<u16>,
     ) -> Readiness {
+        let newcomer = cluster.presence.first_start || !cluster.state().holds(cluster.node);
+        cluster.presence.newcomer.store(newcomer, Ordering::Relaxed);
         Readiness {
             expected,
             cluster,
@@ -101,7 +108,10 @@ impl Readiness {
 
     async fn update(&mut self) -> Result<bool> {
         let (cluster, host) = (&self.cluster, &self.host);
-        self.joined = self.joined || self.has_share().await?;
+        if !self.joined && self.has_share().await? && self.has_repaired().await {
+            self.joined = true;
+            cluster.presence.newcomer.store(false, Ordering::Relaxed);
+        }
         let (state, routable, unusable) =
             (cluster.state(), cluster.routable(), leaderless(cluster, host));
         if self.joined && unusable.is_empty() {
@@ -114,14 +124,57 @@ impl Readiness {
         let recent = |at: Instant| at.elapsed() < 3 * cluster.timers.election_max + PERIOD;
         let ready = unusable.iter().all(|partition| decides(&state, *partition, &routable))
             && self.served.is_some_and(recent);
-        self.handlers.set_ready(ready, self.served_some.is_some_and(recent));
+        let open = !cluster.presence.closing.load(Ordering::Relaxed);
+        self.handlers.set_ready(open && ready, open && self.served_some.is_some_and(recent));
         Ok(ready)
+    }
+
+    /// Whether this node is no newcomer, or has no repair to wait for. A link may outlive its peer, so members are pinged.
+    async fn has_repaired(&self) -> bool {
+        let cluster = &self.cluster;
+        if !cluster.presence.newcomer.load(Ordering::Relaxed) {
+            return true;
+        }
+        let mut up = cluster.routable();
+        if self.can_repair(&up) {
+            return false;
+        }
+        let pongs = cluster.survey(message::Ping::default()).await;
+        up.retain(|node| match pongs.get(node) {
+            Some(pong) => !pong.closing,
+            None => *node == cluster.node || cluster.pool.node(*node).is_relayed(),
+        });
+        !self.can_repair(&up)
+    }
+
+    /// Whether a group that has a quorum, and no vote on this node, lacks a replica or has one that is down or draining.
+    fn can_repair(&self, up: &BTreeSet<NodeId>) -> bool {
+        let (cluster, state, routable) =
+            (&self.cluster, self.cluster.state(), self.cluster.routable());
+        let sound = |node: NodeId| {
+            up.contains(&node) && state.members.contains_key(&node) && !state.is_draining(node)
+        };
+        let wanted = state.replication_factor();
+        let partitions = state.table.iter().any(|(id, placed)| {
+            let impaired = placed.replicas.len() < wanted
+                || state.electorates(id).iter().flatten().any(|it| !sound(it.node));
+            // Just after the start, the links to a quorum may still be opening.
+            let has_quorum =
+                || decides(&state, id, &routable) || cluster.presence.started.elapsed() < GRACE;
+            impaired && placed.replica_on(cluster.node).is_none() && has_quorum()
+        });
+        let (metadata, voting) =
+            (cluster.metadata.group(), cluster.metadata.group().voters().voters);
+        let voters =
+            state.members.values().filter(|it| voting.contains(&it.metadata) && sound(it.node));
+        partitions || (!metadata.votes() && voters.count() < voting.len())
     }
 
     async fn has_share(&self) -> Result<bool> {
         let (cluster, host, state) = (&self.cluster, &self.host, self.cluster.state());
         let metadata = cluster.metadata.group();
-        let chosen = metadata_voters::expected(&state, &metadata.voters().voters);
+        let chosen =
+            metadata_voters::expected(&state, &metadata.voters().voters, &cluster.routable());
         let concerned = self.expected.is_some() || chosen.contains(&metadata.tag().replica);
         let votes = |id| host.replica(id).is_some_and(|replica| replica.group().votes());
         let placed = state
@@ -176,7 +229,8 @@ pub(crate) async fn started(
             let led = cluster.metadata.group().has_working_leader()
                 && replicas.iter().all(|replica| replica.group().has_working_leader());
             if led || (resumed && Instant::now() >= grace) {
-                return report_ignored_settings(cluster, options);
+                settings::report_deferred(cluster, options);
+                return Ok(());
             }
         }
         if Instant::now() >= deadline {
@@ -187,26 +241,4 @@ pub(crate) async fn started(
         }
         tokio::time::sleep(LOOK).await;
     }
-}
-
-/// Warns about settings that differ from those with which the node joined.
-fn report_ignored_settings(cluster: &ClusterView, options: &NodeOptions) -> Result<()> {
-    let state = cluster.state();
-    let Some(member) = state.members.get(&cluster.node) else { return Ok(()) };
-    let zone = |zone: &Option<String>| zone.clone().unwrap_or_default();
-    let weight = |milli: u32| (f64::from(milli) / 1000.0).to_string();
-    for (setting, configured, in_effect) in [
-        ("zone", zone(&options.zone), zone(&member.zone)),
-        ("weight", weight(options.weight_milli()?), weight(member.weight_milli)),
-    ] {
-        if configured != in_effect {
-            tracing::warn!(
-                setting,
-                configured,
-                in_effect,
-                "a changed setting is ignored; to apply it, have the node leave and join again with an empty data directory"
-            );
-        }
-    }
-    Ok(())
 }

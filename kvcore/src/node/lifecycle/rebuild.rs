@@ -1,4 +1,5 @@
-//! Replaces a member whose data directory is an old copy or corrupt: it rejoins under a new id, and keeps the old files.
+//! Replaces a member whose data directory is an old copy or corrupt, or an ephemeral one that was removed: it rejoins
+//! under a new id, and keeps the old files.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +26,25 @@ pub(crate) struct Rebuild {
     pub(super) address: String,
     pub(super) peers: Vec<String>,
     pub(super) security: rpc::Security,
-    /// What is corrupt; `None` for an old copy.
-    pub(super) corruption: Option<Error>,
+    pub(super) cause: Cause,
+}
+
+/// Why a member starts over.
+pub(super) enum Cause {
+    OldCopy,
+    Corrupt(Error),
+    /// It is ephemeral and was removed. If it knows that it was `drained`, its files are worthless.
+    Removed {
+        drained: bool,
+    },
+}
+
+/// The addresses of the other members, and of any further nodes with a link.
+pub(super) fn peers(cluster: &ClusterView) -> Vec<String> {
+    let (state, mut nodes) = (cluster.state(), cluster.reachable());
+    nodes.extend(state.active().map(|member| member.node));
+    nodes.remove(&cluster.node);
+    nodes.into_iter().filter_map(|node| cluster.pool.address(node)).collect()
 }
 
 impl Rebuild {
@@ -50,16 +68,23 @@ impl Rebuild {
             return Err(Error::new(Kind::Corruption, format!("{}; {remedy}", rejection.error()))
                 .with("member_address", &member.address));
         }
-        let others = state.members.keys().filter(|node| **node != cluster.node);
-        let peers = others.filter_map(|node| cluster.pool.address(*node)).collect();
-        Ok(Rebuild {
+        Ok(Rebuild::of(cluster, Cause::OldCopy))
+    }
+
+    /// For an ephemeral member that was removed.
+    pub(crate) fn removed(cluster: &ClusterView) -> Rebuild {
+        Rebuild::of(cluster, Cause::Removed { drained: !cluster.state().holds(cluster.node) })
+    }
+
+    fn of(cluster: &ClusterView, cause: Cause) -> Rebuild {
+        Rebuild {
             node: cluster.node,
             cluster: cluster.id,
             address: cluster.address.clone(),
-            peers,
+            peers: peers(cluster),
             security: cluster.pool.security().clone(),
-            corruption: None,
-        })
+            cause,
+        }
     }
 
     /// For a member whose start has failed.
@@ -68,7 +93,7 @@ impl Rebuild {
     /// That failure, unless it is corruption and the options allow a rebuild.
     pub(crate) fn after(self, error: Error, options: &NodeOptions) -> Result<Rebuild> {
         match error.kind() {
-            Kind::Corruption if options.rebuild && !self.peers.is_empty() => Ok(Rebuild { corruption: Some(error), ..self }),
+            Kind::Corruption if options.rebuild && !self.peers.is_empty() => Ok(Rebuild { cause: Cause::Corrupt(error), ..self }),
             Kind::Corruption if options.rebuild => Err(error.with("remedy", "rebuild also needs the addresses of other members in join (--join)")),
             Kind::Corruption => Err(error.with("remedy", "if the other nodes have a quorum, start this one with rebuild and join (--rebuild --join ADDRESS); otherwise see docs/recovery.md")),
             _ => Err(error),
@@ -84,13 +109,18 @@ impl Rebuild {
         seam: &Seam,
         deadline: Instant,
     ) -> Result<NodeOptions> {
-        let cause =
-            self.corruption.as_ref().map_or_else(|| Rejection::RolledBack.error(), Error::again);
+        let cause = match &self.cause {
+            Cause::OldCopy => Rejection::RolledBack.error(),
+            Cause::Corrupt(error) => error.again(),
+            Cause::Removed { .. } => {
+                Error::new(Kind::InvalidArgument, "the node was removed from the cluster")
+            }
+        };
         tracing::warn!(node = %self.node, "{cause}; rejoining under a new id");
-        if self.peers.is_empty() {
+        if self.peers.is_empty() && config.join.is_empty() {
             return Err(cause);
         }
-        (config.join, config.bootstrap, config.bootstrap_expect) = (self.peers, false, None);
+        config.former = Some((self.cluster, self.peers));
         let identity = Identity::new(seam);
         let client = rpc::Identity { cluster: Some(self.cluster), ..rpc::Identity::default() };
         let pool = Pool::with_security(client, None, &config.limits, seam.clone(), self.security);
@@ -101,11 +131,11 @@ impl Rebuild {
             pool: &pool,
             seam,
         };
-        let joined = match self.corruption {
-            Some(_) => {
+        let joined = match self.cause {
+            Cause::Corrupt(_) => {
                 check_address(&pool, &config.join, (self.node, &self.address), deadline).await
             }
-            None => Ok(()),
+            _ => Ok(()),
         };
         let joined = match joined {
             Ok(()) => seeker.find(deadline).await,
@@ -113,24 +143,34 @@ impl Rebuild {
         };
         pool.close().await;
         joined.map_err(|error| {
-            let message = match self.corruption {
-                Some(_) => format!("the data directory is corrupt ({cause}) and cannot be rebuilt from the other nodes; start them all, or see docs/recovery.md"),
-                None => format!(
+            let message = match self.cause {
+                Cause::Removed { .. } => format!("{cause} and cannot join it again; start the other members, or delete the data directory if that cluster is gone"),
+                Cause::Corrupt(_) => format!("the data directory is corrupt ({cause}) and cannot be rebuilt from the other nodes; start them all, or see docs/recovery.md"),
+                Cause::OldCopy => format!(
                     "the data directory is an old copy and cannot be rebuilt from the other nodes; start them all, \
                      or accept the loss of later writes by stopping all nodes and deleting their {PEERS}"
                 ),
             };
             Error::new(error.kind(), message).because(error)
         })?;
+        let removed = matches!(self.cause, Cause::Removed { .. });
+        let drained = matches!(self.cause, Cause::Removed { drained: true });
         blocking(move || {
+            // Only the latest files are kept, so that a crash loop does not fill the disk.
+            if removed {
+                directory.delete_old()?;
+            }
             directory.set_aside(self.node)?;
-            identity.save(directory.path())
+            identity.save(directory.path())?;
+            if drained { directory.delete_old() } else { Ok(()) }
         })
         .await?;
-        tracing::warn!(
-            "the old files are kept as *.old-{}; delete them once the cluster is healthy",
-            self.node
-        );
+        if !drained {
+            tracing::warn!(
+                "the old files are kept as *.old-{}; delete them once the cluster is healthy",
+                self.node
+            );
+        }
         Ok(config)
     }
 }

@@ -1,11 +1,11 @@
-//! Starts and stops a node: its data directory, listener, storage and background tasks.
+//! Starts a node: its data directory, listener, storage and background tasks.
 //!
 //! Storage opens before the node joins, so a node that cannot store data never becomes a member.
 //! The node id is saved before the join request, so a retry after a lost response uses the same id.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -17,38 +17,25 @@ use super::bootstrap::{Seeker, found};
 use super::incarnation;
 use super::listen::{Listening, listen};
 use super::readiness::Readiness;
-use super::rebuild::Rebuild;
-use super::storage::{abandon, close, mend, release};
-use super::{readiness, tasks};
+use super::rebuild::{Cause, Rebuild};
+use super::running::{Door, Node};
+use super::storage::{abandon, mend};
+use super::{readiness, settings, tasks};
 use crate::metadata::{Metadata, MetadataOptions};
-use crate::node::context::{ClusterView, Core, Departure, Disk, KvService};
+use crate::node::context::{ClusterView, Core, Departure, Disk, KvService, Presence};
 use crate::node::host::Host;
-use crate::node::rebalance::executor;
-use crate::node::replicas::log_compaction;
 use crate::node::service::coordination::sweeper;
-use crate::node::service::dispatch::Handlers;
 use crate::node::storage::Storage;
 use crate::node::storage::corruption::Damage;
-use crate::node::storage::directory::Directory;
+use crate::node::storage::directory::{Directory, PEERS};
 use crate::node::storage::identity::{Identity, Place};
+use crate::node::storage::network::with_recorded_settings;
 use crate::node::storage::space;
 use crate::raft::blocking;
-use crate::rpc::{Caller, Monitored, Origin, Peer, Pool};
+use crate::rpc::Pool;
 use crate::types::config::NodeOptions;
-use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, Owner, Result, Seam};
+use crate::types::{Error, GroupId, Kind, Result, Seam};
 use crate::wal::Tag;
-
-/// A running node. Must be stopped on the runtime it was started on; dropping it without that ends
-/// its tasks but does not wait for them.
-pub struct Node {
-    pub(in crate::node) core: Arc<Core>,
-    handlers: Door,
-    listen: SocketAddr,
-    http: Option<SocketAddr>,
-    tasks: JoinSet<()>,
-    // Held to the end: whoever opens the directory next must find everything written, and free.
-    directory: Option<Arc<Directory>>,
-}
 
 /// What is there before the node is: taken down again if it does not come to be.
 struct Ground {
@@ -68,17 +55,6 @@ struct Ground {
 /// Bytes of requests that are let in at once, however little memory there is: one of the largest must fit.
 const LEAST_IN_FLIGHT: usize = 24 * 1024 * 1024;
 
-/// The way in, which closes when it is dropped. Links hold the handlers, these hold the node, and the
-/// node holds the links: a node that is given up half-way would otherwise keep itself, with its files,
-/// for ever.
-struct Door(Arc<Handlers>);
-
-impl Drop for Door {
-    fn drop(&mut self) {
-        self.0.close();
-    }
-}
-
 impl Node {
     /// Starts a node; returns when it is a member of a cluster and can serve.
     ///
@@ -86,22 +62,34 @@ impl Node {
     /// `InvalidArgument`, `WrongCluster`, `Unavailable`, `Corruption`, `StorageFull`, `Unsupported`,
     /// `Internal`. Nothing is left running then.
     pub async fn start(config: impl Into<NodeOptions>, seam: Seam) -> Result<Node> {
-        let mut config: NodeOptions = config.into();
+        let mut slot = None;
+        Node::start_in(&mut slot, config.into(), seam).await?;
+        slot.ok_or_else(|| Error::internal("the started node is missing"))
+    }
+
+    /// As [`start`](Node::start). The node is in `slot` as soon as it can get replicas, so that whoever cancels the start
+    /// can still drain it.
+    pub(super) async fn start_in(
+        slot: &mut Option<Node>,
+        config: NodeOptions,
+        seam: Seam,
+    ) -> Result<()> {
         config.validate()?;
+        let mut config = blocking(move || with_recorded_settings(config)).await?;
         let deadline = Instant::now() + config.start_timeout;
         loop {
             let ground = Ground::lay(config.clone(), seam.clone()).await?;
             let (pool, handlers, directory) =
                 (ground.pool.clone(), ground.handlers.0.clone(), ground.directory.clone());
-            let (member, mut old_copy) = (ground.member(), None);
-            let error = match ground.build(deadline, &mut old_copy).await {
-                Ok(node) => return Ok(node),
+            let (member, mut start_over) = (ground.member(), None);
+            let error = match ground.build(slot, deadline, &mut start_over).await {
+                Ok(()) => return Ok(()),
                 Err(error) => error,
             };
             handlers.close();
             pool.close().await;
-            let (rebuild, directory) = match (old_copy, member, directory) {
-                (Some(old_copy), _, Some(directory)) => (old_copy, directory),
+            let (rebuild, directory) = match (start_over, member, directory) {
+                (Some(start_over), _, Some(directory)) => (start_over, directory),
                 (None, Some(member), Some(directory)) => (member.after(error, &config)?, directory),
                 _ => return Err(error),
             };
@@ -120,91 +108,6 @@ impl Node {
         tasks::spawn_all(&mut self.tasks, core, keeper, self.handlers.0.clone());
         Ok(())
     }
-
-    /// The node's id.
-    pub fn id(&self) -> NodeId {
-        self.core.cluster.node
-    }
-
-    /// Its cluster.
-    pub fn cluster(&self) -> ClusterId {
-        self.core.cluster.id
-    }
-
-    /// Where it listens.
-    pub fn listen_address(&self) -> SocketAddr {
-        self.listen
-    }
-
-    /// Where it serves HTTP, and the source of its metrics.
-    pub fn monitoring(&self) -> (Option<SocketAddr>, Arc<dyn Monitored>) {
-        (self.http, self.handlers.0.clone())
-    }
-
-    /// What others dial.
-    pub fn address(&self) -> &str {
-        &self.core.cluster.address
-    }
-
-    /// How many root partitions its cluster has.
-    pub fn partitions(&self) -> u16 {
-        self.core.cluster.state().config.partitions
-    }
-
-    /// The node as its own peer, for clients in this process.
-    pub fn peer(&self) -> Peer {
-        let caller = Caller {
-            node: Some(self.core.cluster.node),
-            address: Some(self.core.cluster.address.clone()),
-            cluster: Some(self.core.cluster.id),
-            bulk: false,
-            origin: Origin { owner: Owner::host(self.core.cluster.node), ..Origin::LOCAL },
-        };
-        Peer::local(self.handlers.0.clone(), Arc::new(caller))
-    }
-
-    /// Tells when the node serves no longer although nobody has closed it, and why.
-    pub fn departed(&self) -> watch::Receiver<Option<Departure>> {
-        self.core.departed.subscribe()
-    }
-
-    /// Stops the node: hands over what it leads, ends its tasks, puts everything on disk, and lets go of
-    /// the directory.
-    ///
-    /// # Errors
-    /// What the disk says; `Internal` if something does not let go of the state in time. The node is
-    /// stopped all the same.
-    pub async fn stop(self) -> Result<()> {
-        let Node { core, handlers, mut tasks, directory, .. } = self;
-        // First of all, so that nobody gives back what is handed over.
-        core.host.stopping.store(true, Ordering::Release);
-        handlers.0.set_ready(false, false);
-        core.service.outbox.drain().await;
-        tasks.shutdown().await;
-        sweeper::before_stop(&core.host, &core.disk).await;
-        executor::hand_over_all(&core.cluster, &core.host).await;
-        handlers.0.close();
-        if let Err(error) = log_compaction::before_stop(&core.cluster, &core.host, &core.disk).await
-        {
-            tracing::warn!(%error, "cannot shrink the log before stopping");
-        }
-        // The links before the replicas, so that nothing is asked of a replica that is stopping.
-        core.cluster.pool.close().await;
-        if core.disk.storage.log_is_full() {
-            // Nobody waits for room any more: they would not stop before there is some.
-            core.disk.storage.end_log();
-        }
-        core.host.stop().await;
-        core.cluster.metadata.stop().await;
-        core.backups.clear();
-        incarnation::save(&core.cluster, &core.disk).await;
-        let storage = core.disk.storage.clone();
-        drop(core);
-        let closed = close(storage.clone()).await;
-        let released = release(storage).await;
-        drop(directory);
-        closed.and(released)
-    }
 }
 
 impl Ground {
@@ -221,6 +124,14 @@ impl Ground {
             None => None,
         };
         let known = identity.is_some();
+        let joining =
+            identity.as_ref().is_some_and(|it| it.place.is_none()) && config.former.is_none();
+        if joining && directory.as_ref().is_some_and(|it| it.path().join(PEERS).exists()) {
+            // A rebuild was interrupted. A directory that knew a cluster never creates one.
+            (config.bootstrap, config.bootstrap_expect) = (false, None);
+        }
+        // If an earlier join of an ephemeral node succeeded unnoticed, that id has been removed by now.
+        let identity = identity.filter(|_| !(joining && config.ephemeral));
         let identity = identity.unwrap_or_else(|| Identity::new(&seam));
         directory.iter().try_for_each(|directory| directory.check_tls(&config))?;
         let Listening { bound, http, address, pool, handlers } =
@@ -240,8 +151,13 @@ impl Ground {
         })
     }
 
-    /// Sets `old_copy` if it fails because peers have seen a later state of the directory.
-    async fn build(mut self, deadline: Instant, old_copy: &mut Option<Rebuild>) -> Result<Node> {
+    /// Sets `start_over` if it fails because peers have seen a later state of the directory, or have removed an ephemeral node.
+    async fn build(
+        mut self,
+        slot: &mut Option<Node>,
+        deadline: Instant,
+        start_over: &mut Option<Rebuild>,
+    ) -> Result<()> {
         let resumed = self.identity.place.is_some();
         let (place, storage) = match self.identity.place.clone() {
             Some(place) => {
@@ -258,25 +174,26 @@ impl Ground {
             None => self.settle(deadline).await?,
         };
         let storage = Arc::new(storage);
-        let built = self.run(&place, storage.clone()).await;
+        let built = self.run(&place, storage.clone(), resumed).await;
         let (core, keeper) = match built {
             Ok(built) => built,
             Err(error) => return Err(abandon(storage, error).await),
         };
         // The node has it now. To stop a node that does not come up would wait for whoever holds it besides.
         drop(storage);
-        let mut node = Node {
+        let node = slot.insert(Node {
             core,
             handlers: self.handlers,
             listen: self.listen,
             http: self.http,
             tasks: JoinSet::new(),
             directory: self.directory,
-        };
+        });
         let started = async {
             let core = node.core.clone();
+            settings::check_plain_open(&core.cluster, &core.options)?;
             if let Some(rejection) = incarnation::introduce(&core.cluster).await {
-                *old_copy = Some(Rebuild::rejected(&core.cluster, rejection)?);
+                *start_over = Some(Rebuild::rejected(&core.cluster, rejection)?);
                 return Err(rejection.error());
             }
             node.serve(&place, keeper).await?;
@@ -303,12 +220,16 @@ impl Ground {
             node.tasks.spawn(readiness.run().boxed());
             Ok(())
         };
-        if let Err(error) = started.await {
+        let started = started.await;
+        if let Some(node) = slot.take_if(|_| started.is_err()) {
+            let Core { cluster, options, departed, .. } = &*node.core;
+            if options.ephemeral && matches!(*departed.borrow(), Some(Departure::Removed)) {
+                *start_over = Some(Rebuild::removed(cluster));
+            }
             // The reason for stopping says more than what stopping might add.
             drop(node.stop().await);
-            return Err(error);
         }
-        Ok(node)
+        started
     }
 
     /// What a rebuild needs to know, if the directory is a member's.
@@ -319,7 +240,7 @@ impl Ground {
             address: self.address.clone(),
             peers: self.config.join.clone(),
             security: self.pool.security().clone(),
-            corruption: None,
+            cause: Cause::OldCopy,
         })
     }
 
@@ -381,7 +302,7 @@ impl Ground {
         match &self.directory {
             Some(directory)
                 if self.known
-                    && config.join.is_empty()
+                    && config.join.is_empty() && config.former.is_none()
                     && !config.bootstrap
                     && config.bootstrap_expect.is_none() =>
             {
@@ -435,6 +356,7 @@ impl Ground {
         &self,
         place: &Place,
         storage: Arc<Storage>,
+        resumed: bool,
     ) -> Result<(Arc<Core>, space::Keeper)> {
         let node = self.identity.node;
         let damage = Arc::new(Damage::load(storage.directory())?);
@@ -465,6 +387,7 @@ impl Ground {
             timers: self.config.timers.clone(),
             pool: self.pool.clone(),
             metadata,
+            presence: Presence::new(&self.config, !resumed),
             vitals: Mutex::default(),
             policy_confirmed: Mutex::default(),
         });

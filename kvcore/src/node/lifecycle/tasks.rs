@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use tokio::task::JoinSet;
 
-use super::{incarnation, removal};
+use super::{backups, discovery, incarnation, removal, settings};
 use crate::node::admin::access;
 use crate::node::compaction;
 use crate::node::context::Core;
@@ -54,6 +54,9 @@ pub(super) fn spawn_all(
     spawn!(sweeper::run, [service]);
     spawn!(scrub::run, [cluster, host, disk, counters, options, seam]);
     spawn!(report::run, [host, disk]);
+    spawn!(discovery::run, [cluster, options]);
+    spawn!(settings::run, [cluster, disk, options]);
+    tasks.spawn(backups::run(core.clone(), handlers.clone()).boxed());
     spawn!(removal::run, [cluster, departed], handlers);
     spawn!(incarnation::run, [cluster, disk, departed]);
 }

@@ -7,6 +7,9 @@ use crate::metadata::{Member, State};
 use crate::placement::Step;
 use crate::types::{NodeId, PartitionId};
 
+/// Concurrent incoming moves while ephemeral members are being replaced.
+const EVACUATION_MOVES: u32 = 4;
+
 /// What each node that can be reached may take: by the moves under way, and by the room on its disk.
 pub(crate) struct Berths {
     left: BTreeMap<NodeId, Berth>,
@@ -27,7 +30,8 @@ impl Berths {
         rooms: &BTreeMap<NodeId, Option<u64>>,
         sizes: BTreeMap<PartitionId, u64>,
     ) -> Berths {
-        let moves = state.tuning.moves_per_node as usize;
+        let least = if state.is_evacuating() { EVACUATION_MOVES } else { 1 };
+        let moves = state.tuning.moves_per_node.max(least) as usize;
         let left = rooms.iter().map(|(node, room)| (*node, Berth { moves, room: *room }));
         let mut berths = Berths { left: left.collect(), sizes };
         for (partition, step) in &state.moves {
@@ -47,7 +51,7 @@ impl Berths {
         if self.take(wanted, partition) {
             return Some(wanted);
         }
-        let stays = |node: NodeId| state.members.get(&node).is_some_and(Member::stays);
+        let stays = |node: NodeId| state.stays(node);
         if self.fits(wanted, partition) != Some(false) || step.remove.is_some_and(stays) {
             return None;
         }
@@ -58,7 +62,7 @@ impl Berths {
             held.iter().map(|replica| replica.node).filter(|node| Some(*node) != step.remove);
         let zones: BTreeSet<&String> = stay.filter_map(zone).collect();
         let shared = |node: NodeId| zone(node).is_some_and(|zone| zones.contains(zone));
-        let mut free: Vec<&Member> = state.members.values().filter(|m| m.stays()).collect();
+        let mut free: Vec<&Member> = state.storing().collect();
         free.retain(|member| {
             let (node, known) = (member.node, self.left.contains_key(&member.node));
             known && !holds(node) && self.fits(node, partition) == Some(true)

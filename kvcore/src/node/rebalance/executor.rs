@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::leader_backoff::LeaderBackoff;
+use super::plan::is_balancing;
 use crate::metadata::{Change, Move, State};
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
@@ -136,6 +137,7 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
     }
     let voting: BTreeSet<ReplicaId> = destined.iter().map(|replica| replica.id).collect();
     check_majority(replica, &voting)?;
+    check_repaired(cluster, partition, step)?;
     let asked = question(&cluster.state(), partition, under_way, destined, &group.voters());
     cluster.decide(&asked, DECIDE).await?;
 
@@ -217,6 +219,20 @@ fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()>
             "too few of the remaining replicas are responding",
         )
         .with("partition", partition));
+    }
+    Ok(())
+}
+
+/// Holds back a balancing move that is not bound yet while another replica is unreachable.
+fn check_repaired(cluster: &ClusterView, partition: PartitionId, step: Move) -> Result<()> {
+    let (state, up) = (cluster.state(), cluster.routable());
+    if !step.lost
+        && !state.bound.contains_key(&partition)
+        && is_balancing(&state, step.remove.map(|replica| replica.node), &up)
+        && state.destined(partition).iter().any(|replica| !up.contains(&replica.node))
+    {
+        return Err(Error::new(Kind::Unavailable, "another replica is unreachable")
+            .with("partition", partition));
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use itertools::Itertools;
 
 use crate::metadata::{Member, State};
 use crate::node::context::ClusterView;
-use crate::types::{Bug, ReplicaId, Result, planted};
+use crate::types::{Bug, NodeId, ReplicaId, Result, planted};
 
 /// How many are to vote of so many that live and so many that are dead and vote still. All of up to three, five
 /// from five on. The dead are not counted, and keep no place from the living; but beside two a third keeps its vote:
@@ -21,9 +21,13 @@ fn count(living: usize, dead: usize) -> usize {
     }
 }
 
-/// The metadata replicas that should vote. Three instead of five, if only that survives the loss of any zone.
+/// The metadata replicas that should vote if all members are up.
 pub(crate) fn choose(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
-    let (mut candidates, count) = candidates(state, voting);
+    across_zones(candidates(state, voting, &state.members.keys().copied().collect()))
+}
+
+/// Chooses three instead of five, if only that survives the loss of any zone.
+fn across_zones((mut candidates, count): (Vec<&Member>, usize)) -> BTreeSet<ReplicaId> {
     let mut chosen = Vec::new();
     while chosen.len() < count
         && let Some(next) =
@@ -47,27 +51,68 @@ fn in_zone(voters: &[&Member], member: &Member) -> usize {
 
 /// The voters that health checks wait for. They accept a set that is wrong only in its zones, because a leader of an
 /// older version never corrects that, and a rolling upgrade would stall.
-pub(crate) fn expected(state: &State, voting: &BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
-    let (candidates, count) = candidates(state, voting);
-    let first: BTreeSet<_> = candidates.iter().take(count).map(|member| member.metadata).collect();
-    if first == *voting { first } else { choose(state, voting) }
+pub(crate) fn expected(
+    state: &State,
+    voting: &BTreeSet<ReplicaId>,
+    up: &BTreeSet<NodeId>,
+) -> BTreeSet<ReplicaId> {
+    match in_order(candidates(state, voting, up)) {
+        first if first == *voting => first,
+        _ => wanted(state, voting, up, &BTreeSet::new()),
+    }
+}
+
+fn in_order((candidates, count): (Vec<&Member>, usize)) -> BTreeSet<ReplicaId> {
+    candidates.iter().take(count).map(|member| member.metadata).collect()
+}
+
+/// The voters to change to now. While a voter is unreachable, only a repair changes them. Zones are ignored if they would
+/// give half of the votes to members on probation.
+fn wanted(
+    state: &State,
+    voting: &BTreeSet<ReplicaId>,
+    up: &BTreeSet<NodeId>,
+    probation: &BTreeSet<NodeId>,
+) -> BTreeSet<ReplicaId> {
+    let voters = || state.storing().filter(|member| voting.contains(&member.metadata));
+    let intact = voters().count() == voting.len() && matches!(voting.len(), 3 | 5);
+    if intact && voters().any(|voter| !up.contains(&voter.node)) {
+        return voting.clone();
+    }
+    let chosen = across_zones(candidates(state, voting, up));
+    let new =
+        state.storing().filter(|it| chosen.contains(&it.metadata) && probation.contains(&it.node));
+    match new.count() * 2 >= chosen.len() && chosen != *voting {
+        true => in_order(candidates(state, voting, up)),
+        false => chosen,
+    }
 }
 
 /// The members that may vote, and how many should. Current voters come first, then the oldest others, then the dead.
-fn candidates<'a>(state: &'a State, voting: &BTreeSet<ReplicaId>) -> (Vec<&'a Member>, usize) {
+fn candidates<'a>(
+    state: &'a State,
+    voting: &BTreeSet<ReplicaId>,
+    up: &BTreeSet<NodeId>,
+) -> (Vec<&'a Member>, usize) {
     let votes = |member: &Member| voting.contains(&member.metadata);
-    let staying = state.members.values().filter(|member| !member.leaving);
-    // One that is dead and has never voted can not begin to.
-    let mut members: Vec<&Member> =
-        staying.filter(|member| !member.dead || votes(member)).collect();
+    let eligible = |member: &&Member| match member.dead {
+        _ if member.leaving => false,
+        true => votes(member) && !state.is_replaced(member),
+        false if state.is_spare(member.node) => votes(member) && state.holds(member.node),
+        false => votes(member) || up.contains(&member.node),
+    };
+    let mut members: Vec<&Member> = state.members.values().filter(eligible).collect();
     let dead = members.iter().filter(|member| member.dead).count();
-    let count = count(members.len() - dead, dead);
+    let mut count = count(members.len() - dead, dead);
+    if members.iter().any(|member| state.is_ephemeral(member.node)) {
+        count = count.min(state.replication_factor().max(3) | 1);
+    }
     members.sort_by_key(|member| (member.dead, !votes(member), member.metadata));
     (members, count)
 }
 
 /// Takes one step towards a metadata group of the right members, where that is led.
-pub(crate) async fn tend(cluster: &ClusterView) -> Result<()> {
+pub(crate) async fn tend(cluster: &ClusterView, probation: &BTreeSet<NodeId>) -> Result<()> {
     let state = cluster.state();
     let group = cluster.metadata.group();
     let Some(term) = group.leads_in() else { return Ok(()) };
@@ -77,7 +122,10 @@ pub(crate) async fn tend(cluster: &ClusterView) -> Result<()> {
             return group.add_learner(member.metadata, member.node).await;
         }
     }
-    let mut voters = choose(&state, &now.voters);
+    let mut voters = wanted(&state, &now.voters, &cluster.routable(), probation);
+    // A spare is about to be promoted, or a new member to connect.
+    let premature =
+        !now.joint && voters.len() < now.voters.len().min(state.replication_factor()).min(3);
     let stalled = cluster.stalled_peers();
     let able = |id: &ReplicaId| {
         group.follows_closely(*id)
@@ -86,7 +134,7 @@ pub(crate) async fn tend(cluster: &ClusterView) -> Result<()> {
     let arrived = voters.difference(&now.voters).all(able);
     // As soon as it is asked for, the change needs a majority of those who are to vote: without one nothing would be
     // decided any more, not even that others are to vote instead.
-    if (now.joint || voters != now.voters) && arrived && group.has_majority(&voters) {
+    if (now.joint || voters != now.voters) && !premature && arrived && group.has_majority(&voters) {
         if !voters.contains(&group.tag().replica) {
             // Another one does the rest: a leader that changed its own part away could not finish.
             if let Some(target) = voters.intersection(&now.voters).copied().find(able) {

@@ -124,8 +124,9 @@ fn the_voters_survive_the_loss_of_any_of_three_zones_in_every_join_order() {
             assert_eq!(voters.len(), before.len(), "{zones:?}");
         }
         assert_eq!(choose(&state, &voters), voters, "the choice is stable: {zones:?}");
-        assert_eq!(expected(&state, &voters), voters, "{zones:?}");
-        assert_eq!(expected(&state, &before), before, "under an older leader: {zones:?}");
+        let up = state.members.keys().copied().collect();
+        assert_eq!(expected(&state, &voters, &up), voters, "{zones:?}");
+        assert_eq!(expected(&state, &before, &up), before, "under an older leader: {zones:?}");
     }
 }
 

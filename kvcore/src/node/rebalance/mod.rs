@@ -7,14 +7,17 @@
 //! - `skew` adds the exchanges that uneven bytes and request rates call for.
 //! - `split_policy` chooses the splits that the scheduler starts.
 //! - `catch_up` abandons moves whose target does not catch up.
+//! - `dead_members` marks and removes members; `spares` chooses the ephemeral members that store data.
 //! - `metadata_voters` chooses the voters of the metadata group.
 
 pub(super) mod capacity;
 pub(super) mod catch_up;
+mod dead_members;
 pub(super) mod executor;
 mod leader_backoff;
 pub(super) mod metadata_voters;
 pub(super) mod plan;
 pub(super) mod scheduler;
 pub(super) mod skew;
+pub(super) mod spares;
 pub(super) mod split_policy;

@@ -4,9 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::metadata::{Member, State};
+use itertools::Itertools;
+
+use crate::metadata::State;
+use crate::node::context::Vitals;
 use crate::placement::{Replica, Step, Target, Weighted, plan, target};
-use crate::types::{Error, NodeId, PartitionId, Result};
+use crate::types::{Bug, Error, NodeId, PartitionId, Result, planted};
 
 /// A target, and the way to it.
 pub(crate) struct Proposal {
@@ -41,6 +44,9 @@ impl Proposal {
         let mut held: BTreeMap<PartitionId, usize> =
             partitions.iter().copied().zip(current.iter().map(Vec::len)).collect();
         let mut steps = plan(&current, &goal);
+        if members.is_empty() {
+            steps.clear();
+        }
         steps.retain_mut(|step| {
             // The plan numbers partitions by their position.
             let Some(id) = partitions.get(usize::from(step.partition.0)) else { return false };
@@ -121,13 +127,33 @@ pub(crate) fn arrives(
     nodes.iter().filter(|node| reachable.contains(node)).count() * 2 > nodes.len()
 }
 
-/// Whether a step only removes a working replica of a node that stays, while another replica is unreachable.
-pub(crate) fn drops_needed_copy(state: &State, step: &Step, reachable: &BTreeSet<NodeId>) -> bool {
-    let stays =
-        |node| reachable.contains(&node) && state.members.get(&node).is_some_and(Member::stays);
-    step.add.is_none()
-        && step.remove.is_some_and(stays)
-        && state.destined(step.partition).iter().any(|replica| !reachable.contains(&replica.node))
+/// Whether a move that takes a replica from this node is optional: the node is up and stays.
+pub(crate) fn is_balancing(state: &State, from: Option<NodeId>, up: &BTreeSet<NodeId>) -> bool {
+    from.is_some_and(|node| up.contains(&node) && state.stays(node))
+        && !planted(Bug::BalanceBeforeRepair)
+}
+
+/// Whether a step only balances, and would put the partition's quorum at risk: another replica is unreachable, or members
+/// on probation would become half of the group.
+pub(crate) fn endangers_quorum(
+    state: &State,
+    step: &Step,
+    up: &BTreeSet<NodeId>,
+    probation: &BTreeSet<NodeId>,
+) -> bool {
+    let held = state.destined(step.partition);
+    let is_new = |node: Option<NodeId>| node.is_some_and(|node| probation.contains(&node));
+    let new = held.iter().filter(|replica| probation.contains(&replica.node)).count();
+    let too_new = is_new(step.add) && !is_new(step.remove) && (new + 1) * 2 >= held.len();
+    is_balancing(state, step.remove, up)
+        && (too_new || held.iter().any(|replica| !up.contains(&replica.node)))
+}
+
+/// The members that have started recently. The oldest, as many as a partition has replicas, are exempt.
+pub(crate) fn on_probation(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> BTreeSet<NodeId> {
+    let by_age = state.storing().sorted_by_key(|member| member.metadata);
+    let younger = by_age.skip(state.replication_factor()).map(|member| member.node);
+    younger.filter(|node| vitals.get(node).is_none_or(|it| it.is_new(state))).collect()
 }
 
 /// How many of these replicas of a partition can be reached. One that is damaged, and is being replaced, is
@@ -145,23 +171,25 @@ pub(crate) fn running(
     replicas.iter().filter(runs).count()
 }
 
-/// The members that are to count as dead from now on, and whether any were spared because too many went
-/// silent at once. `silent` are those that have been for longer than the timeout or are still within it.
+/// The members to mark dead, and whether any were spared because too many are silent at once. `silent` includes those
+/// still within their timeout. Only members with replicas count, and each of the `replacements` makes up for one.
 pub(crate) fn deaths(
     state: &State,
     silent: &BTreeSet<NodeId>,
     overdue: &BTreeSet<NodeId>,
+    replacements: usize,
 ) -> (Vec<NodeId>, bool) {
-    let alive = state.members.values().filter(|member| !member.dead);
-    let alive: BTreeSet<NodeId> = alive.map(|member| member.node).collect();
-    let dying: Vec<NodeId> = overdue.intersection(&alive).copied().collect();
+    let alive = || state.members.values().filter(|member| !member.dead).map(|member| member.node);
+    let dying = Vec::from_iter(alive().filter(|node| overdue.contains(node)));
     if dying.is_empty() {
         return (dying, false);
     }
-    match state.tuning.believes(silent.intersection(&alive).count(), alive.len()) {
-        true => (dying, false),
-        false => (Vec::new(), true),
-    }
+    let holders = BTreeSet::from_iter(alive().filter(|node| state.holds(*node)));
+    let lost = silent.intersection(&holders).count().saturating_sub(replacements);
+    let believed = state.tuning.believes(lost, holders.len());
+    let (dying, spared): (Vec<_>, Vec<_>) =
+        dying.into_iter().partition(|node| believed || !holders.contains(node));
+    (dying, !spared.is_empty())
 }
 
 #[cfg(test)]

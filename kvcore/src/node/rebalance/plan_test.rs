@@ -49,12 +49,13 @@ fn a_lower_factor_drops_no_working_copy_while_another_is_unreachable() {
     let mut state = settled(3, 1);
     let drop = |node| Step { partition: PartitionId(0), add: None, remove: Some(NodeId(node)) };
     let (two, all) = (BTreeSet::from([1, 2].map(NodeId)), BTreeSet::from([1, 2, 3].map(NodeId)));
-    assert!(drops_needed_copy(&state, &drop(1), &two));
+    assert!(endangers_quorum(&state, &drop(1), &two, &BTreeSet::new()));
     assert!(
-        !drops_needed_copy(&state, &drop(3), &two) && !drops_needed_copy(&state, &drop(1), &all)
+        !endangers_quorum(&state, &drop(3), &two, &BTreeSet::new())
+            && !endangers_quorum(&state, &drop(1), &all, &BTreeSet::new())
     );
     member(&mut state, 1).leaving = true;
-    assert!(!drops_needed_copy(&state, &drop(1), &two));
+    assert!(!endangers_quorum(&state, &drop(1), &two, &BTreeSet::new()));
 }
 
 #[test]
@@ -128,12 +129,23 @@ fn many_do_not_die_at_once() {
     let mut state = settled(5, 16);
     let nodes = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
     let both = nodes(&[1, 2]);
-    assert_eq!(deaths(&state, &both, &nodes(&[1])), (vec![NodeId(1)], false));
+    assert_eq!(deaths(&state, &both, &nodes(&[1]), 0), (vec![NodeId(1)], false));
     let three = nodes(&[1, 2, 3]);
-    assert_eq!(deaths(&state, &three, &nodes(&[1])), (vec![], true), "three of five");
-    assert_eq!(deaths(&state, &three, &nodes(&[])), (vec![], false), "none is overdue");
+    assert_eq!(deaths(&state, &three, &nodes(&[1]), 0), (vec![], true), "three of five");
+    assert_eq!(deaths(&state, &three, &nodes(&[]), 0), (vec![], false), "none is overdue");
     // One that is dead already is none of those that went silent now.
     member(&mut state, 1).dead = true;
-    assert_eq!(deaths(&state, &nodes(&[1, 2]), &nodes(&[1, 2])), (vec![NodeId(2)], false));
-    assert_eq!(deaths(&state, &nodes(&[1, 2, 3]), &nodes(&[2])), (vec![], true), "two of four");
+    assert_eq!(deaths(&state, &nodes(&[1, 2]), &nodes(&[1, 2]), 0), (vec![NodeId(2)], false));
+    assert_eq!(deaths(&state, &nodes(&[1, 2, 3]), &nodes(&[2]), 0), (vec![], true), "two of four");
+}
+
+#[test]
+fn balancing_keeps_members_on_probation_a_minority_but_a_repair_does_not_wait() {
+    let mut state = settled(3, 1);
+    let (up, new) = ((1..=4).map(NodeId).collect(), BTreeSet::from([3, 4].map(NodeId)));
+    let from = |node| Step { partition: PartitionId(0), add: Some(NodeId(4)), remove: Some(NodeId(node)) };
+    assert!(endangers_quorum(&state, &from(1), &up, &new));
+    assert!(!endangers_quorum(&state, &from(3), &up, &new));
+    member(&mut state, 1).leaving = true;
+    assert!(!endangers_quorum(&state, &from(1), &up, &new));
 }

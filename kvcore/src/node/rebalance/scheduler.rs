@@ -2,19 +2,22 @@
 //!
 //! The difference between the current and the target placement becomes moves, a bounded number at a
 //! time. Each is committed here and executed by its partition's leader. The scheduler also begins splits, updates
-//! the metadata group's membership, marks members dead after the dead-node timeout, and removes
-//! leaving members once they hold no replicas.
+//! the metadata group's membership, promotes spares, and has members marked dead or removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use itertools::Itertools;
 use tokio::time::Instant;
 
 use super::capacity::Berths;
-use super::plan::{Proposal, arrives, deaths, decides, drops_needed_copy, propose};
-use super::{metadata_voters, skew, split_policy};
+use super::dead_members::{DeadMembers, remove_empty};
+use super::plan::{
+    Proposal, arrives, decides, endangers_quorum, is_balancing, on_probation, propose,
+};
+use super::{metadata_voters, skew, spares, split_policy};
 use crate::metadata::{Change, State};
-use crate::node::context::{ClusterView, Disk};
+use crate::node::context::{ClusterView, Disk, Vitals};
 use crate::node::health::report;
 use crate::node::health::report::{Size, sizes};
 use crate::node::host::Host;
@@ -27,6 +30,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 const DECIDE: Duration = Duration::from_secs(5);
 /// How long the node that a move leads to may be gone, or full, before the move is given up.
 const ABORT: Duration = Duration::from_secs(10);
+/// How long a repair waits for an unreachable target before it picks another. A new member needs a moment to connect.
+const CONNECT: Duration = Duration::from_secs(2);
 /// How long a node gets no new replica after a move to it was abandoned.
 const BACKOFF: Duration = Duration::from_secs(30);
 /// How long it is remembered how large the partitions are.
@@ -61,8 +66,7 @@ struct Rebalancer {
     silent: BTreeMap<NodeId, Instant>,
     /// Since when the disks of members have been full.
     full: BTreeMap<NodeId, Instant>,
-    /// Whether it was told that too many went silent at once.
-    spared: bool,
+    dead: DeadMembers,
     sizes: Option<(Instant, BTreeMap<PartitionId, Size>)>,
     /// When a split of a partition was last seen in progress, while that partition is a leaf.
     splitting: BTreeMap<PartitionId, Instant>,
@@ -88,16 +92,21 @@ impl Rebalancer {
                 .collect(),
         );
         note(&mut self.full, members().filter(|node| rooms.get(node) == Some(&FULL)).collect());
-        if let Err(error) = metadata_voters::tend(cluster).await {
+        let vitals = report::vitals(cluster, host, disk);
+        if let Err(error) = assign_roles(cluster, &vitals).await {
+            tracing::debug!(%error, "cannot change the role of an ephemeral member");
+        }
+        let probation = on_probation(&cluster.state(), &vitals);
+        if let Err(error) = metadata_voters::tend(cluster, &probation).await {
             tracing::debug!(%error, "cannot update the metadata group's membership; will retry");
         }
-        if let Err(error) = self.mark(cluster).await {
+        if let Err(error) = self.dead.mark(cluster, &self.silent, &vitals).await {
             tracing::debug!(%error, "cannot mark a member as dead or alive");
         }
         if let Err(error) = self.abort_hopeless(cluster).await {
             tracing::debug!(%error, "cannot abort a move");
         }
-        if let Err(error) = remove_drained(cluster).await {
+        if let Err(error) = remove_empty(cluster, &self.silent, &vitals).await {
             tracing::debug!(%error, "cannot remove a drained member");
         }
         if let Err(error) = self.balance(cluster, host, disk).await {
@@ -149,7 +158,9 @@ impl Rebalancer {
     async fn even_out(&mut self, cluster: &ClusterView, host: &Host, disk: &Disk) -> Result<()> {
         let state = cluster.state();
         let calm = self.balanced == Some(state.epoch()) && state.scale.splits.is_empty();
-        if !calm || state.tuning.paused || !self.silent.is_empty() || state.members.len() < 2 {
+        let unsettled = state.active().any(|member| self.silent.contains_key(&member.node))
+            || !on_probation(&state, &report::vitals(cluster, host, disk)).is_empty();
+        if !calm || state.tuning.paused || unsettled || state.members.len() < 2 {
             self.skewed = [0; 2];
             return Ok(());
         }
@@ -173,35 +184,6 @@ impl Rebalancer {
         Ok(())
     }
 
-    /// Takes members for dead that have been silent for too long, and for alive that are back.
-    async fn mark(&mut self, cluster: &ClusterView) -> Result<()> {
-        let (state, serving) = (cluster.state(), cluster.serving());
-        for member in state.members.values() {
-            if member.dead && serving.contains(&member.node) {
-                cluster.decide(&Change::Mark { node: member.node, dead: false }, DECIDE).await?;
-                tracing::info!(node = %member.node, "a node marked dead is reachable again");
-            }
-        }
-        let timeout = state.tuning.dead_node_timeout();
-        let overdue = self.silent.iter().filter(|(_, since)| since.elapsed() >= timeout);
-        let overdue: BTreeSet<NodeId> = overdue.map(|(node, _)| *node).collect();
-        let silent: BTreeSet<NodeId> = self.silent.keys().copied().collect();
-        let (dying, spared) = deaths(&state, &silent, &overdue);
-        if spared && !std::mem::replace(&mut self.spared, spared) {
-            tracing::warn!(
-                silent = silent.len(),
-                members = state.members.len(),
-                "too many nodes are unreachable at once, so their replicas are not rebuilt; check the network or raise max_dead_fraction",
-            );
-        }
-        self.spared = spared;
-        for node in dying {
-            cluster.decide(&Change::Mark { node, dead: true }, DECIDE).await?;
-            tracing::warn!(%node, "node marked dead; rebuilding its replicas on other nodes");
-        }
-        Ok(())
-    }
-
     /// Gives up the moves to nodes that have been gone or full for long, or are gone for ever, and those that would
     /// leave a partition with too few others: something else may be possible. Those that are bound are their groups'
     /// affair.
@@ -210,20 +192,29 @@ impl Rebalancer {
         let long = |since: &Instant| since.elapsed() > ABORT;
         let there = |node: &NodeId| !self.silent.get(node).is_some_and(long);
         let there: BTreeSet<NodeId> = state.members.keys().copied().filter(there).collect();
+        let gone =
+            |node| state.is_draining(node) || state.members.get(&node).is_none_or(|it| it.dead);
         for (&partition, &step) in &state.moves {
             if step.lost || state.bound.contains_key(&partition) {
                 continue;
             }
             let hopeless = step.add.is_some_and(|coming| {
-                !there.contains(&coming.node) || self.full.get(&coming.node).is_some_and(long)
+                !there.contains(&coming.node)
+                    || gone(coming.node)
+                    || self.full.get(&coming.node).is_some_and(long)
             });
             // Where there is no majority now either, nothing else is possible.
             let stuck =
                 decides(&state, partition, &there) && !arrives(&state, partition, None, &there);
-            if hopeless || stuck {
+            let blocks_repair = is_balancing(&state, step.remove.map(|it| it.node), &there)
+                && state
+                    .destined(partition)
+                    .iter()
+                    .any(|it| gone(it.node) || !there.contains(&it.node));
+            if hopeless || stuck || blocks_repair {
                 self.targets.remove(&partition);
                 cluster.decide(&Change::AbortMove { partition, step }, DECIDE).await?;
-                tracing::warn!(%partition, ?step, "aborted a move because its nodes are unreachable or out of disk space");
+                tracing::warn!(%partition, ?step, "aborted a move because its nodes are unreachable, leaving or out of disk space");
             }
         }
         Ok(())
@@ -240,7 +231,7 @@ impl Rebalancer {
         let mut waiting = !state.moves.is_empty();
         if !proposal.steps.is_empty() {
             waiting = true;
-            if !state.tuning.paused {
+            if !state.tuning.paused || state.is_evacuating() {
                 self.begin(cluster, host, disk, &state, &proposal).await?;
             }
         }
@@ -286,18 +277,28 @@ impl Rebalancer {
             .map(|(id, size)| (id, size.bytes))
             .collect();
         // Like a full node, so that a missing replica goes elsewhere.
-        self.abandoned.retain(|_, since| since.elapsed() < BACKOFF);
+        self.abandoned.retain(|_, since| since.elapsed() < BACKOFF && !state.is_evacuating());
         let mut rooms = rooms(cluster, host, disk);
         rooms.extend(self.abandoned.keys().map(|node| (*node, FULL)));
+        let down = self.silent.iter().filter(|(_, since)| since.elapsed() >= CONNECT);
+        rooms.extend(down.map(|(node, _)| (*node, FULL)));
+        let (up, probation) =
+            (cluster.routable(), on_probation(state, &report::vitals(cluster, host, disk)));
         let mut berths = Berths::new(state, &reachable, &rooms, sizes);
         let mut begun: BTreeSet<PartitionId> = state.moves.keys().copied().collect();
-        for step in &proposal.steps {
+        // Missing replicas first, then unreachable ones.
+        for step in
+            proposal.steps.iter().sorted_by_key(|it| it.remove.map(|node| up.contains(&node)))
+        {
+            // If the planned target is unreachable, the replica goes to one that is not, or waits.
+            let with_target = || reachable.iter().copied().chain(step.add).collect();
             let partition = step.partition;
             let blocked = begun.contains(&partition)
                 || state.is_splitting(partition)
                 || !decides(state, partition, &reachable)
-                || !arrives(state, partition, Some(step), &reachable)
-                || drops_needed_copy(state, step, &reachable);
+                || !arrives(state, partition, Some(step), &with_target())
+                || (state.tuning.paused && is_balancing(state, step.remove, &up))
+                || endangers_quorum(state, step, &up, &probation);
             if blocked {
                 continue;
             }
@@ -353,21 +354,13 @@ fn note(since: &mut BTreeMap<NodeId, Instant>, now: BTreeSet<NodeId>) {
     }
 }
 
-/// Removes members that are on their way out and hold nothing any more.
-async fn remove_drained(cluster: &ClusterView) -> Result<()> {
-    let state = cluster.state();
-    let now = cluster.metadata.group().voters();
-    for member in state.members.values().filter(|member| member.leaving) {
-        let partitions = state.table.iter().map(|(partition, _)| partition);
-        let holds = partitions.into_iter().any(|partition| {
-            state.hosted(partition, member.node).is_some()
-                || state.destined(partition).iter().any(|replica| replica.node == member.node)
-        });
-        let votes = now.joint || now.voters.contains(&member.metadata);
-        if !holds && !votes {
-            cluster.decide(&Change::Remove { node: member.node }, DECIDE).await?;
-            tracing::info!(node = %member.node, "a node has left");
-        }
+/// Promotes or demotes ephemeral members.
+async fn assign_roles(cluster: &ClusterView, vitals: &BTreeMap<NodeId, Vitals>) -> Result<()> {
+    // Bounded, because the reports do not change meanwhile.
+    for _ in 0..cluster.state().scaling().replication_factor {
+        let Some(change) = spares::next_change(&cluster.state(), vitals) else { break };
+        cluster.decide(&change, DECIDE).await?;
+        tracing::info!(?change, "changed the role of an ephemeral member");
     }
     Ok(())
 }

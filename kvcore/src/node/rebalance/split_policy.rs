@@ -33,7 +33,7 @@ pub(crate) fn wanted(
         return Vec::new();
     }
     let (layout, scaling) = (&state.table.layout, state.scaling());
-    let staying = state.members.values().filter(|member| member.stays()).count();
+    let staying = state.storing().count();
     let reason = |id: PartitionId| {
         if state.scale.requested.contains(&id) {
             Some("requested")
@@ -85,6 +85,15 @@ pub(crate) fn obstacle(
         return waiting("the partition's replicas are moving".into());
     }
     let Some(size) = size else { return waiting("the partition's size is not known yet".into()) };
+    let established =
+        state.storing().filter(|it| vitals.get(&it.node).is_some_and(|it| !it.is_new(state)));
+    let needs = |nodes| usize::from(state.table.layout.divisor(partition)) < PER_NODE * nodes;
+    let for_nodes =
+        !state.scale.requested.contains(&partition) && size.bytes <= state.scaling().split_size;
+    // The extra nodes of a deploy are gone before they count.
+    if for_nodes && needs(state.storing().count()) && !needs(established.count()) {
+        return waiting("some nodes are down, or have only just started".into());
+    }
     let holders = state.destined(partition);
     for node in holders.iter().map(|replica| replica.node) {
         let stays = state.members.get(&node).is_some_and(|member| member.stays());

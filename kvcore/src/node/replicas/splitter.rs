@@ -113,6 +113,12 @@ impl Job<'_> {
         self.state.destined(self.parent).into_iter().map(|replica| ask(replica.node)).collect()
     }
 
+    /// Whether a replica has to move, which it cannot during the split.
+    fn blocks_repair(&self) -> bool {
+        let now = self.cluster.state();
+        self.state.destined(self.parent).iter().any(|replica| !now.stays(replica.node))
+    }
+
     async fn record(&self, step: SplitStep) -> Result<()> {
         let change = Change::AdvanceSplit { partition: self.parent, split: self.split, step };
         self.cluster.decide(&change, DECIDE).await.map(drop)
@@ -134,7 +140,8 @@ impl Job<'_> {
                 if std::mem::replace(&mut copied, sum) != sum && all.iter().all(Option::is_some) {
                     progressed = Instant::now();
                 }
-                let step = self.lead(&parent, &all, progressed.elapsed() >= STALL);
+                let stalled = progressed.elapsed() >= STALL || self.blocks_repair();
+                let step = self.lead(&parent, &all, stalled);
                 tokio::time::timeout(2 * DECIDE, step).await.unwrap_or(Ok(()))
             } else {
                 progressed = Instant::now();
@@ -173,7 +180,7 @@ impl Job<'_> {
             }
         }
         parent.cancel_split(self.split).await?;
-        tracing::warn!(partition = %self.parent, "cancelled a split, because a node is down or cannot copy the partition, or a transaction is stuck; it will be tried again");
+        tracing::warn!(partition = %self.parent, "cancelled a split, because a node is down, leaving or cannot copy the partition, or a transaction is stuck; it will be tried again");
         self.record(SplitStep::Cancelled).await
     }
 
@@ -213,7 +220,7 @@ impl Job<'_> {
             let established = |child: &Arc<Replica>| child.group().is_established();
             if self.children().is_some_and(|children| children.iter().all(established)) {
                 let all: Vec<_> = self.survey().collect().await;
-                let started = all.iter().all(|it| it.is_some_and(|it| it.started));
+                let started = all.iter().all(|it| it.map_or(self.blocks_repair(), |it| it.started));
                 if (started || built.elapsed() >= STALL)
                     && self.record(SplitStep::Finished).await.is_ok()
                 {

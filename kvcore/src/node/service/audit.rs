@@ -49,6 +49,7 @@ fn text(request: Audit<'_>) -> String {
         Audit::Text(text) => text.into(),
         Audit::Manage(action) => match action {
             Action::Leave(leave) => format!("Leave {{ node: {} }}", NodeId(leave.node)),
+            Action::CancelLeave(leave) => format!("CancelLeave {{ node: {} }}", NodeId(leave.node)),
             Action::Remove(remove) => {
                 format!("Remove {{ node: {}, force: {} }}", NodeId(remove.node), remove.force)
             }

@@ -106,8 +106,7 @@ impl Handlers {
     }
 
     fn not_serving(&self) -> Error {
-        let error =
-            |cause| Error::new(Kind::Unavailable, format!("the node is not serving: {cause}"));
+        let error = Error::not_serving;
         match self.stopped.get() {
             None => error("it is still starting; retry later"),
             Some(None) => error("it was stopped; restart it or use another node"),
@@ -169,6 +168,11 @@ impl Handlers {
         let Description { permission, level, priority, .. } = describe(&request);
         if matches!(permission, Needs::Member) {
             check_member(core.cluster.id, &core.cluster.state().removed, caller)?;
+        }
+        if !matches!(permission, Needs::Member | Needs::Node)
+            && !matches!(request, request::Body::Execute(_))
+        {
+            core.cluster.check_joined()?;
         }
         Ok(match (request, level) {
             (request::Body::Execute(execute), _) => {
@@ -339,6 +343,7 @@ impl Monitored for Handlers {
     fn overview(&self) -> BoxFuture<'static, Result<String>> {
         let core = self.core.read().clone().ok_or_else(|| self.not_serving());
         let (overview, requests) = (self.overview.clone(), self.metrics.requests.clone());
+        let core = core.and_then(|core| core.cluster.check_joined().map(|()| core));
         async move { overview.json(&*core?, &requests).await }.boxed()
     }
 }

@@ -8,7 +8,7 @@ use crate::node::context::ClusterView;
 use crate::rpc::convert;
 use crate::rpc::message::{self, request};
 use crate::types::config::{Founding, check_address};
-use crate::types::{Error, Kind, NodeId, Result};
+use crate::types::{Error, Kind, NodeId, Result, level};
 
 /// How long the member whose place is asked for may take to show that it is alive.
 const PING: Duration = Duration::from_secs(1);
@@ -66,6 +66,9 @@ pub(super) async fn admit(
     };
     let change = match state.level {
         0 => Change::Join { member, replaces },
+        level @ level::DEPLOYS.. if join.ephemeral => {
+            Change::JoinEphemeral { member, replaces, level }
+        }
         level => Change::JoinAt { member, replaces, level },
     };
     let decision = cluster.decide(&change, timeout).await?;

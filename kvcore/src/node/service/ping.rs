@@ -5,7 +5,7 @@ use crate::node::context::Core;
 use crate::node::health::report;
 use crate::node::metrics::Requests;
 use crate::node::replicas::splitter;
-use crate::rpc::{Caller, message};
+use crate::rpc::{Caller, convert, message};
 use crate::types::level;
 
 pub(super) fn pong(
@@ -32,6 +32,13 @@ pub(super) fn pong(
         ready: report::ready(cluster, host, disk, &ping.heirs),
         supported_level: level::SUPPORTED.into(),
         relays: true,
+        uptime_ms: own.uptime.map(convert::millis),
+        first_start: own.first_start,
+        newcomer: own.newcomer,
+        leaving: own.leaving,
+        closing: own.closing,
+        drain_bytes: own.drain_bytes,
+        backs_up: cluster.presence.backs_up,
         time_ms: core.seam.clock.wall_ms(),
         prefix_sizes: core.quotas.own_sizes.lock().clone(),
         requests: ping.requests.then(|| requests.totals()),

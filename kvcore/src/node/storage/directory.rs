@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::corruption::DAMAGED;
 use super::identity::{self, Identity};
+use super::network;
 use super::space::{RESERVE, is_reserve};
 use crate::types::config::NodeOptions;
 use crate::types::os::{LockFile, PinnedPath, create_private_dir, private_file};
@@ -115,6 +116,20 @@ impl Directory {
         Ok(File::open(&self.path)?.sync_all()?)
     }
 
+    /// Deletes all that [`set_aside`](Directory::set_aside) has kept.
+    pub(crate) fn delete_old(&self) -> Result<()> {
+        for entry in fs::read_dir(&self.path)? {
+            let name = entry?.file_name();
+            if let Some((stem, id)) = name.to_str().and_then(|name| name.split_once(".old-"))
+                && SUBDIRECTORIES.contains(&stem)
+                && id.parse::<NodeId>().is_ok_and(|node| node.to_string() == id)
+            {
+                fs::remove_dir_all(self.path.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Renames the subdirectories of a node that was replaced to `NAME.old-NODE`.
     pub(crate) fn set_aside(&self, node: NodeId) -> Result<()> {
         for name in SUBDIRECTORIES.into_iter().filter(|name| self.path.join(name).exists()) {
@@ -220,9 +235,10 @@ pub(crate) fn check_collisions(dir: &Path) -> Result<()> {
         };
         [RESERVE, LOCK, SNAPSHOTS, DAMAGED].into_iter().find(|name| exists(name) && !fits(name))
     } else {
-        let files = [identity::NAME, "identity.new", RESERVE, PEERS, "distkv-peers.new"]
-            .into_iter()
-            .chain((!locked).then_some(LOCK));
+        let files =
+            [identity::NAME, "identity.new", RESERVE, PEERS, "distkv-peers.new", network::NAME]
+                .into_iter()
+                .chain((!locked).then_some(LOCK));
         let occupied = SUBDIRECTORIES.into_iter().filter(|name| !is_empty_dir(&dir.join(name)));
         occupied.chain(files).find(|name| exists(name))
     };

@@ -13,7 +13,9 @@ pub(super) mod directory;
 pub(super) mod identity;
 #[cfg(feature = "rocksdb")]
 pub(super) mod inspect;
+pub(super) mod network;
 mod options;
+pub(super) mod shared_users;
 pub(super) mod sharing;
 pub(super) mod space;
 

@@ -9,6 +9,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use super::directory::{create, unusable};
+use super::identity::Identity;
 use crate::types::os::{LockFile, PinnedPath, private_file};
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
@@ -47,14 +48,7 @@ impl SharedFile {
     pub(crate) fn open(dir: &Path) -> Result<SharedFile> {
         let dir = create(dir)?;
         let (path, unusable) = (dir.join(NAME), |error| unusable(error, &dir));
-        let file = LockFile::new(private_file().read(true).open(&path).map_err(unusable)?);
-        let mut start = [0; NAME.len()];
-        file.read_at(&mut start, 0).map_err(unusable)?;
-        // A power failure may leave zeroes.
-        if start != NAME.as_bytes() && start.iter().any(|byte| *byte != 0) {
-            let cause = "the data directory holds a file that distkv did not create, under a name that it needs; move the file";
-            return Err(Error::new(Kind::InvalidArgument, cause).with("file", path.display()));
-        }
+        let file = open_own(&dir, NAME)?;
         let found = file.metadata().map_err(unusable)?;
         let header = format!("{MAGIC} {} {}", found.dev(), found.ino());
         let pinned = PinnedPath::open(&path).map_err(unusable)?;
@@ -64,6 +58,11 @@ impl SharedFile {
     /// The resolved path of the directory.
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
+    }
+
+    /// Whether the directory's node has joined a cluster.
+    pub(crate) fn has_joined(&self) -> bool {
+        matches!(Identity::load(&self.dir), Ok(Some(Identity { place: Some(_), .. })))
     }
 
     /// Takes the lock if it is free, and erases the previous host.
@@ -103,6 +102,20 @@ impl SharedFile {
         let record = format!("{:1$}\n", [&self.header, host].concat(), RECORD - 1);
         self.file.write_all_at(record.as_bytes(), 0).map_err(|error| unusable(error, &self.dir))
     }
+}
+
+/// Opens or creates a file whose contents begin with its name.
+pub(super) fn open_own(dir: &Path, name: &str) -> Result<LockFile> {
+    let (path, unusable) = (dir.join(name), |error| unusable(error, dir));
+    let file = LockFile::new(private_file().read(true).open(&path).map_err(unusable)?);
+    let mut start = vec![0; name.len()];
+    file.read_at(&mut start, 0).map_err(unusable)?;
+    // A power failure may leave zeroes.
+    if start != name.as_bytes() && start.iter().any(|byte| *byte != 0) {
+        let cause = "the data directory holds a file that distkv did not create, under a name that it needs; move the file";
+        return Err(Error::new(Kind::InvalidArgument, cause).with("file", path.display()));
+    }
+    Ok(file)
 }
 
 fn parse(host: &str) -> Option<SharedHost> {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::vec;
@@ -22,22 +22,42 @@ type Found = Result<Vec<SocketAddr>, Arc<io::Error>>;
 /// answers, and cannot be interrupted; who ends a runtime waits for those of its threads that are at work.
 /// Until it is over, whoever asks for the same name waits for the same thread: there is at most one for each.
 #[derive(Clone, Default)]
-pub(in crate::rpc) struct Names(Arc<Mutex<HashMap<String, Shared<oneshot::Receiver<Found>>>>>);
+pub(in crate::rpc) struct Names {
+    in_flight: Arc<Mutex<HashMap<String, Shared<oneshot::Receiver<Found>>>>>,
+    /// How often each name with several addresses was dialed. Each dial begins with the next address.
+    dials: Arc<Mutex<HashMap<String, usize>>>,
+    /// The answer for every name, if set.
+    fixed: Option<IpAddr>,
+}
 
 impl Names {
+    /// A resolver that leads to one address.
+    pub(in crate::rpc) fn fixed(ip: IpAddr) -> Names {
+        Names { fixed: Some(ip), ..Names::default() }
+    }
+
+    /// All addresses of a host, with port 0.
+    pub(in crate::rpc) async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+        if let Some(ip) = self.fixed {
+            return Ok(vec![(ip, 0).into()]);
+        }
+        let system = |name: &str| (name, 0).to_socket_addrs().map(Iterator::collect);
+        self.clone().look_up(host.to_owned(), system).await.map(Iterator::collect)
+    }
+
     async fn look_up(
         self,
         name: String,
         system: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> io::Result<vec::IntoIter<SocketAddr>> {
-        let found = match self.0.lock().entry(name.clone()) {
+        let found = match self.in_flight.lock().entry(name.clone()) {
             Entry::Occupied(under_way) => under_way.get().clone(),
             Entry::Vacant(free) => {
                 let (tell, found) = oneshot::channel();
                 let (names, name) = (self.clone(), name.clone());
                 let look_up = move || {
                     let found = system(&name).map_err(Arc::new);
-                    names.0.lock().remove(&name);
+                    names.in_flight.lock().remove(&name);
                     // Nobody waits any more if the time for the connection is up.
                     drop(tell.send(found));
                 };
@@ -46,7 +66,7 @@ impl Names {
             }
         };
         let Ok(found) = found.await else {
-            self.0.lock().remove(&name);
+            self.in_flight.lock().remove(&name);
             return Err(io::Error::other("the DNS lookup panicked"));
         };
         found.map(Vec::into_iter).map_err(|error| io::Error::new(error.kind(), error))
@@ -63,8 +83,17 @@ impl Service<Name> for Names {
     }
 
     fn call(&mut self, name: Name) -> Self::Future {
-        let system = |name: &str| (name, 0).to_socket_addrs().map(Iterator::collect);
-        self.clone().look_up(name.as_str().to_owned(), system).boxed()
+        let names = self.clone();
+        Box::pin(async move {
+            let mut found = names.resolve(name.as_str()).await?;
+            if let count @ 2.. = found.len() {
+                let mut dials = names.dials.lock();
+                let turn = dials.entry(name.to_string()).or_default();
+                found.rotate_left(*turn % count);
+                *turn = turn.wrapping_add(1);
+            }
+            Ok(found.into_iter())
+        })
     }
 }
 

@@ -40,6 +40,8 @@ pub struct Probed {
     pub cluster: Option<ClusterId>,
     /// Whether it intends to create a cluster.
     pub bootstrapping: bool,
+    /// A hash of the ids of the nodes that it has found while it has no cluster.
+    pub discovered: u64,
 }
 
 impl Identity {

@@ -17,7 +17,8 @@ use crate::rpc::message::request::Body;
 use crate::rpc::message::write_expiry::Expiry::KeepOrTtlMs;
 use crate::rpc::message::{self, Execute, backup, colocate, lease_call, manage, operate, restore};
 use crate::types::level::{
-    ACCESS_CONTROL, COORDINATION, KEEP_TTL, KEY_GROUPS, QUOTAS, RESTORE, SCALING, TRANSACTIONS,
+    ACCESS_CONTROL, COORDINATION, DEPLOYS, KEEP_TTL, KEY_GROUPS, QUOTAS, RESTORE, SCALING,
+    TRANSACTIONS,
 };
 use crate::types::{Consistency, limits};
 
@@ -89,6 +90,7 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
         Body::Manage(it) => {
             let (name, level) = match it.action {
                 Some(manage::Action::Leave(_)) => ("leave", None),
+                Some(manage::Action::CancelLeave(_)) => ("cancel_leave", Some(Feature(DEPLOYS, "cancelling a leave"))),
                 Some(manage::Action::Remove(_)) => ("remove", None),
                 Some(manage::Action::Transfer(_)) => ("transfer", None),
                 Some(manage::Action::Tune(_)) => ("tune", None),

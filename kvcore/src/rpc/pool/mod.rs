@@ -8,10 +8,11 @@ mod accept;
 mod connect;
 pub(super) mod incarnations;
 pub(super) mod peer;
+mod probe;
 pub(super) mod slots;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ use super::gateway::Front;
 use super::grpc;
 use super::handler::{Caller, Handler, Origin};
 use super::link::activity::Activity;
-use super::link::handshake::{self, Identity, Probed};
+use super::link::handshake::Identity;
 use super::link::inbound::{Budgets, Serving};
 use super::link::{Ending, Lifeline, Link};
 use super::message::{Hello, frame};
@@ -61,6 +62,7 @@ pub(super) struct Inner {
     identity: Mutex<Identity>,
     incarnations: Incarnations,
     bootstrapping: AtomicBool,
+    discovered: AtomicU64,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Duration>>,
     handler: Mutex<Option<Arc<dyn Handler>>>,
@@ -108,6 +110,7 @@ impl Pool {
             identity: Mutex::new(identity),
             incarnations: Incarnations::default(),
             bootstrapping: AtomicBool::new(false),
+            discovered: AtomicU64::new(0),
             warned: Mutex::default(),
             handler: Mutex::new(handler),
             seam,
@@ -187,43 +190,6 @@ impl Pool {
     /// This process's incarnation and those of its peers.
     pub fn incarnations(&self) -> &Incarnations {
         &self.0.incarnations
-    }
-
-    /// Sets what probes learn as [`Probed::bootstrapping`].
-    pub fn set_bootstrapping(&self, bootstrapping: bool) {
-        self.0.bootstrapping.store(bootstrapping, Ordering::SeqCst);
-    }
-
-    /// Asks who is at an address. Uses a connection of its own, so the answer is never older than the call.
-    ///
-    /// # Errors
-    /// `Unavailable` if no node answers within 3 s; `Unsupported` for another protocol.
-    pub async fn probe(&self, address: &str) -> Result<Probed> {
-        let probe = async {
-            let (mut outgoing, mut incoming, _) = grpc::client::dial(
-                address,
-                self.0.names.clone(),
-                self.0.window,
-                Activity::default(),
-                self.security(),
-            )
-            .await?;
-            let ours = Hello { probe: true, ..Identity::default().hello(false, 0) };
-            handshake::send(&mut outgoing, frame::Body::Hello(ours)).await?;
-            let theirs = handshake::receive(&mut incoming).await?;
-            let (node, bootstrapping) = (NodeId(theirs.node), theirs.bootstrapping);
-            Ok(Probed {
-                address: theirs.address.clone(),
-                node,
-                bootstrapping,
-                cluster: Identity::default().admit(theirs, 0)?.cluster,
-            })
-        };
-        let late = |_| Err(Error::new(Kind::Unavailable, "timed out waiting for the peer"));
-        tokio::time::timeout(DIAL, probe)
-            .await
-            .unwrap_or_else(late)
-            .map_err(|error| error.with("address", address))
     }
 
     /// Writes a node's address, `host:port`, into the book. A new address drops a link that is not
@@ -387,6 +353,7 @@ impl Inner {
         if hello.node == 0 {
             hello.process = os::process_name();
         }
+        hello.discovered = self.discovered.load(Ordering::SeqCst);
         hello.bootstrapping = self.bootstrapping.load(Ordering::SeqCst);
         frame::Body::Hello(hello)
     }

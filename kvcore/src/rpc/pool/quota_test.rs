@@ -1,6 +1,7 @@
 //! Tests of the memory quotas of links.
 
 use super::*;
+use crate::rpc::link::handshake;
 
 #[tokio::test]
 async fn a_full_queue_is_overloaded() {

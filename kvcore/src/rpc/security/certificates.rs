@@ -42,7 +42,7 @@ struct Files {
     ca: PathBuf,
     /// The certificate and its key.
     own: Option<(PathBuf, PathBuf)>,
-    /// A node's advertised host.
+    /// For a node: the name that its own certificate must have.
     host: Option<ServerName<'static>>,
     server_name: Option<ServerName<'static>>,
     crl: OptionalFile,
@@ -211,11 +211,12 @@ impl Files {
         };
         let (crl, identities) =
             (file(config.crl, "ca.crl"), file(config.identities, "identities.json"));
-        let server_name = config.server_name.filter(|_| host.is_none()).map(ServerName::try_from);
+        let server_name = config.server_name.map(ServerName::try_from);
         let server_name = server_name.transpose().map_err(|_| {
             let message = "tls_server_name must be a DNS name or an IP address, without a port";
             Error::new(Kind::InvalidArgument, message)
         })?;
+        let host = host.map(|host| server_name.clone().unwrap_or(host));
         Ok(Files { ca, own, host, server_name, crl, identities })
     }
 

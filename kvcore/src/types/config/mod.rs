@@ -15,9 +15,9 @@ mod timers;
 mod tuning;
 
 pub use cluster::{ClusterConfig, Founding};
-pub(crate) use node::listen_address;
+pub(crate) use node::{DEFAULT_LISTEN, is_dns_name, listen_address};
 pub use node::{NodeConfig, check_address, weight_milli};
-pub use options::{NodeOptions, ScrubConfig};
+pub use options::{BackupSchedule, NodeOptions, ScrubConfig};
 pub use scaling::{Rescale, Scaling};
 pub use security::{Credentials, TlsConfig};
 pub use storage::StorageConfig;

@@ -10,6 +10,9 @@ use super::timers::Timers;
 use crate::types::error::{Error, Kind, Result};
 use crate::types::limits::Limits;
 
+/// A free loopback port.
+pub(crate) const DEFAULT_LISTEN: &str = "127.0.0.1:0";
+
 /// The options of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -21,7 +24,7 @@ pub struct NodeConfig {
     /// The directory for the node's identity, log and state. Default: none, which keeps everything
     /// in memory until the node stops.
     pub data_dir: Option<PathBuf>,
-    /// Addresses of members through which to join a cluster. Default: none.
+    /// Addresses of members through which to join a cluster. A name stands for all its addresses. Default: none.
     pub join: Vec<String>,
     /// Bootstrap a cluster if no address in `join` belongs to one. Default: false.
     pub bootstrap: bool,
@@ -44,7 +47,7 @@ pub struct NodeConfig {
 impl Default for NodeConfig {
     fn default() -> Self {
         NodeConfig {
-            listen: "127.0.0.1:0".into(),
+            listen: DEFAULT_LISTEN.into(),
             advertise: None,
             data_dir: None,
             join: Vec::new(),
@@ -125,6 +128,11 @@ pub(crate) fn listen_address(name: &str, address: &str) -> Result<SocketAddr> {
             .with(name, address)
             .with("expected", "IP:PORT")
     })
+}
+
+/// Whether the host of a valid `host:port` is a name that may stand for several nodes.
+pub(crate) fn is_dns_name(address: &str) -> bool {
+    address.parse::<SocketAddr>().is_err() && !address.starts_with("localhost:")
 }
 
 /// Checks that an address is `host:port`: the host may be a name, the port is 1 to 65535.

@@ -1,12 +1,14 @@
 //! All options of a node. New ones go here: a new field in `NodeConfig` would break programs that list all its fields.
 
 use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::cluster::out_of_range;
-use super::node::{NodeConfig, listen_address};
+use super::node::{DEFAULT_LISTEN, NodeConfig, is_dns_name, listen_address};
 use super::security::TlsConfig;
-use crate::types::error::Result;
+use crate::types::error::{Error, Kind, Result};
+use crate::types::ids::ClusterId;
 use crate::types::level::{self, FeatureLevel};
 
 /// A [`NodeConfig`], to which it dereferences, and further options. Start from `default()` or `from(config)`.
@@ -35,6 +37,39 @@ pub struct NodeOptions {
     pub rebuild: bool,
     /// The background check of the stored data.
     pub scrub: ScrubConfig,
+    /// The disk ends with this instance: closing the node moves its replicas to other members, and it stores data only
+    /// while the cluster needs it to. Default: false.
+    pub ephemeral: bool,
+    /// How long closing an ephemeral node may take to move its replicas, at most a day. Default: 25 s.
+    pub drain_timeout: Option<Duration>,
+    /// The backups that the cluster takes by itself.
+    pub backup: BackupSchedule,
+    /// Whether `listen` was set by name, even to its default.
+    pub(crate) listen_chosen: bool,
+    /// For a node that has been a member: the only cluster that it may join, and addresses to try besides `join`.
+    pub(crate) former: Option<(ClusterId, Vec<String>)>,
+}
+
+/// Leaves time to stop within the usual 30 s between SIGTERM and SIGKILL.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// The backups that a cluster takes by itself, one member at a time. Start from `default()`.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct BackupSchedule {
+    /// Where this node writes them. Default: none; it takes none.
+    pub dir: Option<PathBuf>,
+    /// The time between two backups, 0.1 s to a year. Default: an hour.
+    pub interval: Duration,
+    /// How many of this cluster's backups to keep in the directory, at least 1. Default: 24.
+    pub keep: u32,
+}
+
+impl Default for BackupSchedule {
+    fn default() -> BackupSchedule {
+        BackupSchedule { dir: None, interval: Duration::from_secs(3600), keep: 24 }
+    }
 }
 
 /// The background check of a node's stored data. Start from `default()`.
@@ -68,16 +103,20 @@ impl NodeOptions {
         if let Some(level) = self.feature_level.filter(|level| *level > level::SUPPORTED) {
             return Err(out_of_range("feature_level", level, format!("0 to {}", level::SUPPORTED)));
         }
-        let interval = self.scrub.interval;
-        if !(Duration::from_millis(100)..=Duration::from_secs(365 * 24 * 3600)).contains(&interval)
+        for (name, interval) in
+            [("scrub_interval", self.scrub.interval), ("backup_interval", self.backup.interval)]
         {
-            return Err(out_of_range(
-                "scrub_interval",
-                interval.as_secs_f64(),
-                "0.1 s to a year".into(),
-            ));
+            if !(Duration::from_millis(100)..=365 * DAY).contains(&interval) {
+                return Err(out_of_range(name, interval.as_secs_f64(), "0.1 s to a year".into()));
+            }
         }
-        let most = self.join.len() + 1;
+        if self.drain_limit() > DAY {
+            let seconds = self.drain_limit().as_secs_f64();
+            return Err(out_of_range("drain_timeout", seconds, "at most a day".into()));
+        }
+        self.validate_backups()?;
+        let named = self.join.iter().any(|address| is_dns_name(address));
+        let most = if named { u16::MAX.into() } else { self.join.len() + 1 };
         if let Some(nodes) =
             self.bootstrap_expect.filter(|nodes| !(1..=most).contains(&usize::from(*nodes)))
         {
@@ -90,6 +129,37 @@ impl NodeOptions {
             ));
         }
         Ok(())
+    }
+
+    fn validate_backups(&self) -> Result<()> {
+        if self.backup.keep == 0 {
+            return Err(out_of_range("backup_keep", 0, "at least 1".into()));
+        }
+        let cause = match (&self.backup.dir, &self.data_dir) {
+            (None, _) if self.backup != BackupSchedule::default() => {
+                "backup_interval and backup_keep need backup_dir; set it"
+            }
+            (Some(dir), _) if dir.as_os_str().is_empty() => "backup_dir is empty; name a directory",
+            (Some(dir), Some(data)) if self.ephemeral && dir.starts_with(data) => {
+                "backup_dir is inside an ephemeral data directory; choose a volume that outlives the instance"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::new(Kind::InvalidArgument, cause))
+    }
+
+    /// `drain_timeout`, or its default.
+    pub(crate) fn drain_limit(&self) -> Duration {
+        self.drain_timeout.unwrap_or(DRAIN_TIMEOUT)
+    }
+
+    /// Whether the program has said how this node takes part in a cluster.
+    pub(crate) fn has_network_settings(&self) -> bool {
+        self.listen_chosen
+            || self.listen != DEFAULT_LISTEN
+            || self.advertise.is_some()
+            || !self.join.is_empty()
+            || self.ephemeral
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::types::error::{Error, Kind, Result};
 
 /// The PEM files of a node or client. TLS is on if any field is set. Changed files are reloaded within 2 s.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct TlsConfig {
     /// A directory with `ca.crt`, `tls.crt` and `tls.key`. The other fields override its files.
@@ -21,7 +21,7 @@ pub struct TlsConfig {
     pub crl: Option<PathBuf>,
     /// A JSON object that maps subject alternative names to users. Default: `identities.json` in the directory, if it exists.
     pub identities: Option<PathBuf>,
-    /// For a client: the name that nodes' certificates must have. Default: the host that it connects to.
+    /// The name that nodes' certificates must have. Default: the host that is connected to.
     pub server_name: Option<String>,
 }
 

@@ -93,6 +93,11 @@ impl Tuning {
         Duration::from_millis(self.dead_node_timeout_ms)
     }
 
+    /// For how long after its start a node may not, with others as new, become half of a group by balancing.
+    pub(crate) fn probation(&self) -> Duration {
+        self.dead_node_timeout().min(Duration::from_secs(15))
+    }
+
     /// Whether `silent` of `alive` members may be marked dead at once.
     pub fn believes(&self, silent: usize, alive: usize) -> bool {
         silent as u64 * 1000 < u64::from(self.max_dead_milli) * alive as u64

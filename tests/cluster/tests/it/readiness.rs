@@ -75,15 +75,20 @@ fn health_prints_json_when_no_node_answers() {
 }
 
 #[test]
-fn a_zone_or_weight_that_is_changed_at_a_restart_is_reported() {
+fn a_zone_or_weight_that_is_changed_below_level_11_is_reported() {
     let stage = Stage::new();
-    let mut node = stage.seat("node").with(&["--partitions=1", "--zone=a", "--weight=2"]);
+    let mut node = stage.seat("node").with(&[
+        "--partitions=1",
+        "--zone=a",
+        "--weight=2",
+        "--feature-level=10",
+    ]);
     node.start();
     assert!(!node.stderr().contains("setting is ignored"), "{}", node.stderr());
     node.ask_to_end("TERM");
     node.set(&["--zone=b", "--weight=3"]);
     node.start();
-    assert_eq!(node.stderr().matches("setting is ignored").count(), 2, "{}", node.stderr());
+    assert_eq!(node.stderr().matches("setting is ignored").count(), 1, "{}", node.stderr());
 }
 
 fn probe(address: &str, path: &str) -> bool {

@@ -395,6 +395,13 @@ private:
                    [&] { return db.leave_async(node, options); }, nothing);
             return true;
         }
+        if (verb_ == "cancel_leave") {
+            const auto node = with_.argument<std::string>("node");
+            const auto options = with_.timeout();
+            either([&] { return db.cancel_leave(node, options); },
+                   [&] { return db.cancel_leave_async(node, options); }, nothing);
+            return true;
+        }
         if (verb_ == "remove") {
             const auto node = with_.argument<std::string>("node");
             const bool force = with_.value_or("force", false);
@@ -619,6 +626,9 @@ private:
         with_.read("vnodes", options.vnodes);
         with_.read("bootstrap_expect", options.bootstrap_expect);
         with_.read("feature_level", options.feature_level);
+        bool ephemeral = false;
+        with_.read("ephemeral", ephemeral);
+        options.settings = {{"ephemeral", ephemeral ? "true" : "false"}};
         with_.read("zone", options.zone);
         with_.read("weight", options.weight);
         with_.read("memory_limit", options.memory_limit);

@@ -249,6 +249,17 @@ extension Client {
         }
     }
 
+    /// Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
+    /// Does nothing if it is not leaving.
+    ///
+    /// `notFound` if it has already left; `unsupported` below feature level 11.
+    public func cancelLeave(_ node: String, timeout: Duration? = nil) async throws {
+        let options = CallOptions(changing: timeout)
+        try await call {
+            try await self.handle.cancelLeave(node: node, options: options, cancel: $0)
+        }
+    }
+
     /// Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
     ///
     /// `notFound` for an unknown id; `invalidArgument` if it is up, has the last copy of any data, or is needed
@@ -888,7 +899,7 @@ public struct MemberLevel: Sendable, Hashable {
 public struct UpgradeStatus: Sendable, Hashable {
     /// The level in force.
     public let level: Int
-    /// Every member.
+    /// Every member, without dead ones that hold no replica.
     public let members: [MemberLevel]
 
     init(_ record: DistkvFFI.UpgradeStatus) {

@@ -210,6 +210,19 @@ extension Client {
                 let result: Any = try await self.leave(node, timeout: timeout)
                 return .result(result)
             }
+        case "cancel_leave":
+            let node = try given.need("node", given.text("node"))
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.cancelLeave(node)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.cancelLeave(node, timeout: timeout)
+                return .result(result)
+            }
         case "remove":
             let node = try given.need("node", given.text("node"))
             let force = try given.bool("force") ?? false

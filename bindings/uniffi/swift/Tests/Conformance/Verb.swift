@@ -180,6 +180,7 @@ extension Node {
         let electionTimeout = try with.time("election_timeout_ms")
         let bootstrapExpect = try with.int("bootstrap_expect")
         let featureLevel = try with.int("feature_level")
+        let ephemeral = try with.bool("ephemeral") ?? false
         return {
             .node(
                 try await Node.start(
@@ -188,7 +189,8 @@ extension Node {
                     weight: weight, startTimeout: timeout, memoryLimit: memoryLimit, logBudget: logBudget,
                     diskReserve: diskReserve, snapshotRate: snapshotRate, compactionRate: compactionRate,
                     heartbeatInterval: heartbeatInterval, electionTimeout: electionTimeout,
-                    bootstrapExpect: bootstrapExpect, featureLevel: featureLevel))
+                    bootstrapExpect: bootstrapExpect, featureLevel: featureLevel,
+                    settings: ["ephemeral": String(ephemeral)]))
         }
     }
 }

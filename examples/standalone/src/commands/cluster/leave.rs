@@ -24,6 +24,9 @@ pub struct Leave {
     /// How long to wait; the node continues to leave after a timeout or Ctrl-C [default: no limit]
     #[arg(long, value_name = "DURATION", conflicts_with = "no_wait")]
     wait: Option<Seconds>,
+    /// Cancel the node's leave, so that it stays a member
+    #[arg(long, requires = "node", conflicts_with_all = ["no_wait", "wait"])]
+    cancel: bool,
     /// Print a JSON object: node, left
     #[arg(long)]
     json: bool,
@@ -50,14 +53,17 @@ impl Leave {
             Some(name) => name.of(&client)?,
             None => client.status().wait()?.node.parse()?,
         };
-        client.leave(node, options).wait()?;
-        if !self.no_wait {
+        let request = if self.cancel { Client::cancel_leave } else { Client::leave };
+        request(&client, node, options).wait()?;
+        let waits = !self.no_wait && !self.cancel;
+        if waits {
             wait(&client, node, self.wait.map(Duration::from))?;
         }
-        let told = Told { node: node.to_string(), left: !self.no_wait };
+        let told = Told { node: node.to_string(), left: waits };
         let text = match (self.json, told.left) {
             (true, _) => report::json(&told)?,
             (_, true) => "left\n".into(),
+            _ if self.cancel => "staying\n".into(),
             _ => "leaving\n".into(),
         };
         report::print(text.as_bytes())?;
@@ -78,6 +84,12 @@ fn wait(client: &Client, node: NodeId, patience: Option<Duration>) -> Result<()>
                     display.end();
                     return Ok(());
                 }
+                Step::Cancelled => {
+                    display.end();
+                    return Err(
+                        Error::new(Kind::Cancelled, "the leave was cancelled").with("node", node)
+                    );
+                }
                 Step::Holds { replicas, most } => display.show(replicas, most),
             }
         }
@@ -92,7 +104,8 @@ fn wait(client: &Client, node: NodeId, patience: Option<Duration>) -> Result<()>
 /// The others that are out of reach: who leaves may have to wait for them, or until they are removed.
 fn away(node: NodeId, ring: &RingStatus) -> Vec<String> {
     let others = ring.nodes.iter().filter(|load| load.id != node.to_string());
-    let away = others.filter(|load| ["down", "dead"].contains(&load.state.as_str()));
+    let away =
+        others.filter(|load| load.state == "down" || (load.state == "dead" && load.replicas > 0));
     away.map(|load| load.id.clone()).collect()
 }
 
@@ -103,11 +116,14 @@ struct Leaving {
     epoch: u64,
     /// The most replicas it was seen to hold.
     most: usize,
+    /// Whether it was seen leaving.
+    begun: bool,
 }
 
 #[derive(Debug, PartialEq)]
 enum Step {
     Left,
+    Cancelled,
     /// What it still holds, and the most it held.
     Holds {
         replicas: usize,
@@ -119,7 +135,11 @@ impl Leaving {
     fn see(&mut self, node: NodeId, ring: &RingStatus) -> Step {
         let id = node.to_string();
         match ring.nodes.iter().find(|load| load.id == id) {
+            Some(load) if self.begun && load.state == "up" && ring.epoch > self.epoch => {
+                Step::Cancelled
+            }
             Some(load) => {
+                self.begun |= load.state == "leaving";
                 self.epoch = self.epoch.max(ring.epoch);
                 self.most = self.most.max(load.replicas);
                 Step::Holds { replicas: load.replicas, most: self.most }

@@ -515,6 +515,16 @@ public class Client internal constructor(
     }
 
     /**
+     * Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
+     * Does nothing if it is not leaving.
+     *
+     * [DistkvException.NotFound] if it has already left; [DistkvException.Unsupported] below feature level 11.
+     */
+    public suspend fun cancelLeave(node: String, timeout: Duration? = null): Unit = awaited {
+        handle.cancelLeave(node, changing(timeout))
+    }
+
+    /**
      * Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
      *
      * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] if it is up, has the last

@@ -250,7 +250,7 @@ public typealias MemberLevel = io.distkv.ffi.MemberLevel
  * The feature level of a cluster, and the levels that its members support.
  *
  * - `level: Long`: The level in force.
- * - `members: List<MemberLevel>`: Every member.
+ * - `members: List<MemberLevel>`: Every member, without dead ones that hold no replica.
  */
 public typealias UpgradeStatus = io.distkv.ffi.UpgradeStatus
 

@@ -1545,6 +1545,24 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     }
 
     /**
+     * Cancels the leave of the member with this id, so that it stays and gets its share of the replicas back.
+     * Does nothing if it is not leaving.
+     *
+     * [DistkvException.NotFound] if it has already left; [DistkvException.Unsupported] below feature level 11.
+     */
+    @JvmOverloads
+    public fun cancelLeave(node: String, timeout: Duration? = null): Unit = blocking {
+        client.cancelLeave(node = node, timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [cancelLeave] as a future. */
+    @JvmOverloads
+    public fun cancelLeaveAsync(node: String, timeout: Duration? = null): CompletableFuture<Void?> = future {
+        client.cancelLeave(node = node, timeout = timeout?.toKotlinDuration())
+        null
+    }
+
+    /**
      * Removes a permanently failed member and rebuilds its replicas elsewhere. Its id can never rejoin.
      *
      * [DistkvException.NotFound] for an unknown id; [DistkvException.InvalidArgument] if it is up, has the last

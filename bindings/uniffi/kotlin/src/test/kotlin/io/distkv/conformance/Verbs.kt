@@ -36,6 +36,7 @@ private val ARGUMENTS = mapOf("with" to "withNodes", "without" to "withoutNodes"
  */
 suspend fun begin(handle: Any, verb: String, arguments: Map<String, Any?>): Any? {
     if (handle is Client && verb == "transact") return transact(handle, arguments)
+    arguments["ephemeral"]?.let { return begin(handle, verb, arguments - "ephemeral" + ("settings" to mapOf("ephemeral" to "$it"))) }
     val name = VERBS[verb] ?: camel(verb)
     handle::class.memberProperties.find { it.name == name }?.let { return it.getter.call(handle) }
     // Of several, the one that takes only bytes: text becomes that here. Of those, the shortest with all the arguments.

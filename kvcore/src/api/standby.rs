@@ -1,0 +1,249 @@
+//! Decides which participant of a shared store runs the node, and which drains it.
+//!
+//! Participants with network settings are the service. One without, such as a command, hosts only while the service is
+//! absent. The last process of the service to close drains an ephemeral node, and starts it for that if necessary.
+
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::thread;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::execution::runtime::keep_pipes_quiet;
+use super::node::Node;
+use super::participant::Participant;
+use super::process::system;
+use crate::node::{Note, SharedFile, SharedHost, SharedUsers, with_recorded_settings};
+use crate::types::config::NodeOptions;
+use crate::types::os::warn_of_usage;
+use crate::types::{Error, Kind, Result};
+
+/// How often a participant checks for a free lock or a new host.
+pub(super) const POLL: Duration = Duration::from_millis(50);
+/// How often a host checks whether the service has arrived.
+const HOST_POLL: Duration = Duration::from_millis(250);
+/// The pause after a failed start, in which another participant may try.
+const BACKOFF: Duration = Duration::from_secs(1);
+/// Starts before a quick failure counts. A dead host's files are closed one by one, and a forked child that cannot host
+/// must leave the lock to another participant.
+const TRIES: usize = 4;
+/// How long the closing host of an ephemeral node waits for the other processes to close too. That saves a takeover
+/// when the whole service stops.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// The latest host, or why this participant could not become it.
+pub(super) type Hosts = watch::Receiver<Option<Result<SharedHost>>>;
+
+pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant, Hosts)> {
+    let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
+    let run = move || {
+        keep_pipes_quiet();
+        let file = SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref()));
+        match file.and_then(|file| Ok((SharedUsers::open(file.dir())?, file))) {
+            Ok((users, file)) => {
+                options.data_dir = Some(file.dir().to_owned());
+                let (counted, old_note) = (options.has_network_settings(), users.note());
+                Standby { file, users, options, publish, stopped, counted, old_note }.run();
+            }
+            Err(error) => drop(publish.send_replace(Some(Err(error)))),
+        }
+    };
+    let thread = thread::Builder::new().name("distkv-shared".into()).spawn(run);
+    let thread =
+        thread.map_err(|error| Error::internal("a thread cannot be started").because(error))?;
+    Ok((Participant { stop, thread }, hosts))
+}
+
+struct Standby {
+    file: SharedFile,
+    users: SharedUsers,
+    options: NodeOptions,
+    publish: watch::Sender<Option<Result<SharedHost>>>,
+    stopped: Receiver<()>,
+    /// Whether this is a process of the service whose last start, if any, did not fail.
+    counted: bool,
+    /// The note from before this participant's time.
+    old_note: Option<Note>,
+}
+
+impl Standby {
+    fn run(mut self) {
+        let mut failures = 0;
+        loop {
+            let (began, mut pause) = (Instant::now(), POLL);
+            match self.try_host() {
+                Ok(()) => failures = 0,
+                Err(error) if error.kind() == Kind::Cancelled => {}
+                Err(error) => {
+                    failures += 1;
+                    let may_pass = matches!(error.kind(), Kind::InvalidArgument | Kind::Forked);
+                    if !may_pass || failures >= TRIES || began.elapsed() >= BACKOFF {
+                        self.report(error);
+                        pause = BACKOFF;
+                    }
+                }
+            }
+            self.file.release();
+            if self.stops_within(pause) {
+                break;
+            }
+        }
+        if let Err(error) = self.drain_if_last() {
+            warn_of_usage(&format!(
+                "the ephemeral node of the shared store was not drained: {error}"
+            ));
+        }
+    }
+
+    /// Hosts the node until the participant stops or gives way, or finds the current host.
+    fn try_host(&mut self) -> Result<()> {
+        if self.counted {
+            self.users.enter();
+        }
+        let acquired = self.may_host() && self.file.try_acquire()?;
+        if let Some(error) = self.failure_of_peer() {
+            self.counted = false;
+            self.publish.send_replace(Some(Err(error)));
+            return Ok(());
+        }
+        if !acquired {
+            self.file.host().into_iter().for_each(|host| self.announce(host));
+            return Ok(());
+        }
+        if self.users.note() == Some(Note::Drained) {
+            self.users.set_note(None);
+        }
+        let starting = Node::launch(self.options.clone(), false);
+        while !starting.is_ready_within(POLL)? {
+            if self.stops_within(Duration::ZERO) {
+                starting.cancel();
+            }
+        }
+        let node = starting.wait()?;
+        self.counted = self.options.has_network_settings();
+        let hosted = self.host(&node);
+        let closed =
+            if hosted.is_ok() && self.closes_last() { self.drain(&node) } else { node.stop() };
+        if let Err(error) = closed {
+            tracing::warn!(%error, "the node of the shared store did not close cleanly");
+        }
+        hosted
+    }
+
+    /// A participant without settings does not take over an ephemeral node: that would undo the service's drain.
+    fn may_host(&self) -> bool {
+        let takes_over = self.publish.borrow().is_some();
+        let ephemeral =
+            || with_recorded_settings(self.options.clone()).is_ok_and(|it| it.ephemeral);
+        self.options.has_network_settings()
+            || (self.users.is_unused() && !(takes_over && ephemeral()))
+    }
+
+    fn host(&self, node: &Node) -> Result<()> {
+        let host = SharedHost { cluster: node.cluster(), node: node.id(), address: node.address() };
+        self.users.set_note(None);
+        self.file.publish(&host)?;
+        tracing::info!(address = host.address, "this process hosts the shared store");
+        self.announce(host);
+        while !self.stops_within(HOST_POLL) {
+            if self.counted {
+                self.users.enter();
+            } else if !self.users.is_unused() {
+                tracing::info!(
+                    "leaving the shared store's node to a process with network settings"
+                );
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// For a host that is about to stop: whether no process of the service remains.
+    fn closes_last(&self) -> bool {
+        self.users.exit();
+        let began = Instant::now();
+        while !self.users.is_unused() {
+            if !self.options.ephemeral || began.elapsed() >= LINGER {
+                return false;
+            }
+            thread::sleep(POLL);
+        }
+        true
+    }
+
+    fn drain(&self, node: &Node) -> Result<()> {
+        let closed = node.close();
+        self.users.set_note(self.options.ephemeral.then_some(&Note::Drained));
+        closed
+    }
+
+    /// For a participant that has stopped: waits for the host's drain, or drains the node itself.
+    fn drain_if_last(&self) -> Result<()> {
+        self.users.exit();
+        let deadline = Instant::now() + self.options.drain_limit();
+        while self.counted && self.options.ephemeral && self.users.is_unused() {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if self.file.try_acquire()? {
+                if self.users.note() == Some(Note::Drained) || !self.file.has_joined() {
+                    break;
+                }
+                let mut options = self.options.clone();
+                (options.start_timeout, options.drain_timeout) = (left, Some(left));
+                return self.drain(&Node::start_with(options).wait()?);
+            }
+            if left.is_zero() {
+                break;
+            }
+            thread::sleep(POLL);
+        }
+        Ok(())
+    }
+
+    fn options_hash(&self) -> u64 {
+        xxh3_64(format!("{:?}", self.options).as_bytes())
+    }
+
+    /// During the open: why a participant with the same settings has just failed to start the node. Trying in turn would
+    /// outlast the timeouts of most.
+    fn failure_of_peer(&self) -> Option<Error> {
+        if self.publish.borrow().is_some() {
+            return None;
+        }
+        match self.users.note().filter(|note| Some(note) != self.old_note.as_ref())? {
+            Note::Failed { options, code, message, .. } if options == self.options_hash() => {
+                Some(Error::new(Kind::from_code(code)?, message))
+            }
+            _ => None,
+        }
+    }
+
+    fn announce(&self, host: SharedHost) {
+        if !matches!(&*self.publish.borrow(), Some(Ok(known)) if *known == host) {
+            self.publish.send_replace(Some(Ok(host)));
+        }
+    }
+
+    fn report(&mut self, error: Error) {
+        self.counted = false;
+        self.users.exit();
+        if error.kind() != Kind::Forked {
+            self.users.set_note(Some(&Note::Failed {
+                attempt: system::seam().entropy.next_u64(),
+                options: self.options_hash(),
+                code: error.kind().code(),
+                message: error.to_string(),
+            }));
+        }
+        // An open that fails returns the error instead, and a repeated failure is logged once.
+        if matches!(*self.publish.borrow(), Some(Ok(_))) {
+            tracing::error!(%error, "cannot take over the shared store; retrying");
+        }
+        self.publish.send_replace(Some(Err(error)));
+    }
+
+    fn stops_within(&self, time: Duration) -> bool {
+        self.stopped.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
+    }
+}

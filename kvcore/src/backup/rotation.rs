@@ -1,0 +1,69 @@
+//! The names of scheduled backups, and the deletion of old ones. All calls block.
+
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::types::{ClusterId, Result};
+
+/// The end of the year 9999, the last that can be formatted.
+const LATEST_MS: u64 = 253_402_300_799_000;
+
+/// Creates the directory if it is missing, and returns the path `distkv-TIME-CLUSTER-NUMBER.backup`.
+pub(crate) fn prepare(
+    dir: &Path,
+    cluster: ClusterId,
+    number: u64,
+    time_ms: u64,
+) -> Result<PathBuf> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    // Those of members that were killed could otherwise fill the disk.
+    for (_, path) in list(dir, cluster, ".backup.part")?.into_iter().filter(|it| it.0 < number) {
+        fs::remove_file(path)?;
+    }
+    let time = UNIX_EPOCH + Duration::from_millis(time_ms.min(LATEST_MS));
+    let time = humantime::format_rfc3339_seconds(time).to_string().replace(['-', ':'], "");
+    Ok(dir.join(format!("distkv-{time}-{cluster}-{number:06}.backup")))
+}
+
+/// Deletes all but the latest `keep` backups up to `number`. Those of other clusters stay: an empty cluster that has
+/// replaced a lost one must not delete what could restore it.
+pub(crate) fn prune(dir: &Path, cluster: ClusterId, number: u64, keep: u32) -> Result<()> {
+    let earlier = list(dir, cluster, ".backup")?.into_iter().filter(|it| it.0 <= number);
+    Ok(earlier.rev().skip(keep as usize).try_for_each(|(_, path)| fs::remove_file(path))?)
+}
+
+/// The cluster's files by number, which does not depend on any clock.
+fn list(dir: &Path, cluster: ClusterId, suffix: &str) -> Result<Vec<(u64, PathBuf)>> {
+    let (infix, mut found) = (format!("Z-{cluster}-"), Vec::new());
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name();
+        let stem =
+            name.to_str().and_then(|name| name.strip_prefix("distkv-")?.strip_suffix(suffix));
+        let number = stem.and_then(|stem| stem.split_once(&infix)?.1.parse().ok());
+        found.extend(number.map(|number| (number, dir.join(name))));
+    }
+    found.sort();
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_oldest_of_this_cluster_are_deleted_whatever_the_clock_did() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = [(1, 1, u64::MAX), (1, 2, 9000), (1, 3, 0), (2, 1, 0)];
+        let files = files.map(|(cluster, number, ms)| {
+            prepare(dir.path(), ClusterId(cluster), number, ms).unwrap()
+        });
+        let others = ["backup.gz", "backup.part"].map(|it| files[0].with_extension(it));
+        files.iter().chain(&others).for_each(|path| fs::write(path, "").unwrap());
+        prepare(dir.path(), ClusterId(1), 3, 0).unwrap();
+        prune(dir.path(), ClusterId(1), 3, 2).unwrap();
+        assert_eq!(files.map(|path| path.exists()), [false, true, true, true]);
+        assert_eq!(others.map(|path| path.exists()), [true, false]);
+    }
+}

@@ -1,0 +1,34 @@
+//! What a node tells the other members about its own run.
+
+use std::sync::atomic::AtomicBool;
+
+use tokio::time::Instant;
+
+use crate::types::config::NodeOptions;
+
+/// The bytes per second that a drain is assumed to reach, also when a partition's replicas all drain at once.
+const DRAIN_RATE: f64 = 20.0 * 1024.0 * 1024.0;
+
+/// The fields are described in [`Pong`](crate::rpc::message::Pong).
+pub(crate) struct Presence {
+    pub(crate) started: Instant,
+    pub(crate) first_start: bool,
+    pub(crate) newcomer: AtomicBool,
+    pub(crate) closing: AtomicBool,
+    pub(crate) drain_bytes: Option<u64>,
+    pub(crate) backs_up: bool,
+}
+
+impl Presence {
+    pub(crate) fn new(options: &NodeOptions, first_start: bool) -> Presence {
+        let drain_bytes = (options.drain_limit().as_secs_f64() * DRAIN_RATE) as u64;
+        Presence {
+            started: Instant::now(),
+            first_start,
+            newcomer: AtomicBool::new(false),
+            closing: AtomicBool::new(false),
+            drain_bytes: options.ephemeral.then_some(drain_bytes),
+            backs_up: options.backup.dir.is_some(),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Takes the scheduled backups. A member claims each in the metadata, so the schedule outlives any of them.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::running::local_caller;
+use crate::backup::{BackupOptions, rotation};
+use crate::client::{Client, Way};
+use crate::metadata::{BackupAttempt, Change};
+use crate::node::context::{ClusterView, Core};
+use crate::node::service::dispatch::Handlers;
+use crate::raft::blocking;
+use crate::rpc::{Monitored, Peer, message};
+use crate::types::{Error, Kind, Result, level};
+
+const PERIOD: Duration = Duration::from_millis(250);
+/// The timeouts of a metadata change or a ping, and of a request of the backup.
+const DECIDE: Duration = Duration::from_secs(2);
+const REQUEST: Duration = Duration::from_secs(30);
+/// A failed backup is repeated after this long, unless the interval is shorter.
+const RETRY: Duration = Duration::from_secs(60);
+/// How long the others leave a backup to the preferred member.
+const YIELD: Duration = Duration::from_secs(3);
+/// A backup fails after this long without progress.
+const STALL: Duration = Duration::from_secs(300);
+/// The most that the wall clocks of two members can differ.
+const SKEW_MS: u64 = 300_000;
+/// The characters of a failure that the metadata keeps.
+const FAILURE_CHARS: usize = 500;
+
+/// Runs until it is dropped, if the node has a backup directory.
+pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
+    let (cluster, schedule) = (&core.cluster, &core.options.backup);
+    let Some(dir) = &schedule.dir else { return };
+    let peer = Peer::local(handlers.clone(), local_caller(&core));
+    let client = Client::new(Way::Here(peer), core.options.limits.clone(), core.seam.clone());
+    let (mut due_since, mut seen) = (Instant::now(), 0);
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let state = cluster.state();
+        let (last, node) = (&state.backup, cluster.node);
+        // Just after the start, an unavailable partition is no reason to report a failure.
+        let able = state.level >= level::DEPLOYS
+            && state.stays(node)
+            && (handlers.is_ready()
+                || handlers.can_serve() && cluster.presence.started.elapsed() > RETRY)
+            && !cluster.presence.closing.load(Ordering::Relaxed);
+        let newer = std::mem::replace(&mut seen, last.number) != last.number;
+        if !able || newer || !is_due(cluster, last, schedule.interval).await {
+            due_since = Instant::now();
+            continue;
+        }
+        // The same member goes on while it succeeds, so that a directory that is not shared has consecutive backups.
+        let preferred =
+            last.number == 0 || !last.running && (last.node == node) == last.failure.is_none();
+        if !preferred && due_since.elapsed() < YIELD {
+            continue;
+        }
+        let (number, began_ms) = (last.number + 1, cluster.pool.wall_ms());
+        if cluster.decide(&Change::BeginBackup { number, node, began_ms }, DECIDE).await.is_ok() {
+            report(cluster, number, take(&core, &client, dir, number).await).await;
+        }
+    }
+}
+
+/// Whether the interval has passed, or the last attempt was interrupted.
+async fn is_due(cluster: &ClusterView, last: &BackupAttempt, interval: Duration) -> bool {
+    if last.running {
+        if last.node == cluster.node {
+            return true;
+        }
+        let peer = cluster.pool.node(last.node);
+        let pong = peer.call(message::Ping::default().into(), DECIDE).await;
+        return !peer.is_relayed()
+            && !pong.and_then(message::Pong::try_from).is_ok_and(|it| it.backs_up);
+    }
+    let wait = if last.failure.is_some() { interval.min(RETRY) } else { interval };
+    let now_ms = cluster.pool.wall_ms();
+    // The second case is a clock that was set back.
+    Duration::from_millis(now_ms.saturating_sub(last.began_ms)) >= wait
+        || last.began_ms.saturating_sub(now_ms) > SKEW_MS
+}
+
+/// Writes a backup, and only then deletes older ones.
+async fn take(core: &Core, client: &Client, dir: &Path, number: u64) -> Result<()> {
+    let (cluster, keep, now_ms) =
+        (core.cluster.id, core.options.backup.keep, core.seam.clock.wall_ms());
+    let (progress, mut options) = (Arc::new(Notify::new()), BackupOptions::default());
+    let notify = progress.clone();
+    options.progress = Some(Arc::new(move |_| notify.notify_one()));
+    let (new, old) = (dir.to_owned(), dir.to_owned());
+    let work = async {
+        let path = blocking(move || rotation::prepare(&new, cluster, number, now_ms)).await?;
+        let info = Box::pin(client.backup(path.clone().into(), options, REQUEST)).await?;
+        tracing::info!(?path, keys = info.keys, "wrote a scheduled backup");
+        blocking(move || rotation::prune(&old, cluster, number, keep)).await
+    };
+    let stalled = async { while tokio::time::timeout(STALL, progress.notified()).await.is_ok() {} };
+    let result = tokio::select! {
+        result = work => result,
+        () = stalled => Err(Error::new(Kind::Timeout, "the backup makes no progress")),
+    };
+    result.map_err(|error| error.with("backup_dir", dir.display()))
+}
+
+/// Records the result. If this member cannot for long, another takes the backup again.
+async fn report(cluster: &ClusterView, number: u64, result: Result<()>) {
+    let failure = result.err().map(|error| {
+        tracing::error!(%error, "the scheduled backup failed; older backups are kept");
+        format!("at {}: {error}", cluster.address).chars().take(FAILURE_CHARS).collect()
+    });
+    let change = Change::EndBackup { number, failure };
+    while cluster.decide(&change, DECIDE).await.is_err() && cluster.state().backup.number <= number
+    {
+        tokio::time::sleep(PERIOD).await;
+    }
+}

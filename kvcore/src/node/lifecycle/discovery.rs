@@ -1,0 +1,115 @@
+//! Finds the nodes behind the `join` addresses. A name stands for all its addresses, and is looked up each time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use futures::future::join_all;
+use itertools::Itertools;
+
+use crate::node::context::ClusterView;
+use crate::rpc::{Pool, Probed};
+use crate::types::Result;
+use crate::types::config::{NodeOptions, is_dns_name};
+
+/// The pause between two searches for missing members doubles from the first to the second.
+const SHORTEST: Duration = Duration::from_millis(500);
+const LONGEST: Duration = Duration::from_secs(8);
+
+/// The result of probing one address.
+pub(super) struct Contact {
+    /// Where to dial it.
+    pub(super) address: String,
+    pub(super) probe: Result<Probed>,
+    /// Whether it was found through a name of several nodes.
+    pub(super) shares_name: bool,
+}
+
+/// A node's search for others.
+pub(super) struct Discovery<'a> {
+    pool: &'a Pool,
+    /// For each entry, the IP addresses that answered last time. They are probed for as long as they answer, so that DNS
+    /// caches that disagree cannot make this node forget another.
+    entries: BTreeMap<&'a str, BTreeSet<IpAddr>>,
+    /// Whether there is an entry for each expected node, so that a name of one node need not answer on all its addresses.
+    lists_all: bool,
+}
+
+impl<'a> Discovery<'a> {
+    pub(super) fn new(pool: &'a Pool, options: &'a NodeOptions) -> Discovery<'a> {
+        let former = options.former.iter().flat_map(|(_, peers)| peers);
+        let entries = options.join.iter().chain(former).map(|it| (it.as_str(), BTreeSet::new()));
+        let others = usize::from(options.bootstrap_expect.unwrap_or(0)).saturating_sub(1);
+        Discovery {
+            pool,
+            entries: entries.collect(),
+            lists_all: options.join.len() >= others.max(2),
+        }
+    }
+
+    /// Probes all addresses at once.
+    pub(super) async fn probe(&mut self) -> Vec<Contact> {
+        let entries = self.entries.iter_mut();
+        let probes = Vec::from_iter(
+            entries.map(|(entry, known)| probe_entry(self.pool, entry, known, self.lists_all)),
+        );
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+}
+
+async fn probe_entry(
+    pool: &Pool,
+    entry: &str,
+    known: &mut BTreeSet<IpAddr>,
+    lists_all: bool,
+) -> Vec<Contact> {
+    let single = |probe| vec![Contact { address: entry.into(), probe, shares_name: false }];
+    if !is_dns_name(entry) {
+        return single(pool.probe(entry).await);
+    }
+    let listed = match pool.resolve(entry).await {
+        Ok(listed) => listed,
+        Err(error) => return single(Err(error)),
+    };
+    let all = &listed | known;
+    let probes = join_all(all.iter().map(|ip| pool.probe_at(entry, *ip))).await;
+    *known = all.iter().zip(&probes).filter(|(_, it)| it.is_ok()).map(|(ip, _)| *ip).collect();
+    let shares_name = !probes.iter().flatten().map(|it| it.node).all_equal();
+    // Nodes usually listen on one address family, and their name may have both.
+    let must_answer = |ip: &IpAddr| {
+        let family_in_use = known.iter().any(|other| other.is_ipv4() == ip.is_ipv4());
+        listed.contains(ip) && (known.is_empty() || family_in_use && (shares_name || !lists_all))
+    };
+    let counted = all.iter().zip(probes).filter(|(ip, probe)| probe.is_ok() || must_answer(ip));
+    let contacts = counted.map(|(_, probe)| {
+        // The name may lead elsewhere next time.
+        let address = probe.as_ref().map_or(entry, |it| &it.address).to_owned();
+        Contact { address, probe, shares_name }
+    });
+    contacts.collect()
+}
+
+/// Dials the nodes of this cluster that `join` leads to, while members are missing. Runs until it is dropped.
+pub(super) async fn run(cluster: &ClusterView, options: &NodeOptions) {
+    let named = options.join.iter().any(|entry| is_dns_name(entry));
+    let (mut discovery, mut pause) = (Discovery::new(&cluster.pool, options), SHORTEST);
+    loop {
+        tokio::time::sleep(pause).await;
+        let (state, reachable) = (cluster.state(), cluster.reachable());
+        let missing = named && state.active().any(|member| !reachable.contains(&member.node));
+        if !missing && cluster.metadata.group().has_working_leader() {
+            pause = SHORTEST;
+            continue;
+        }
+        for found in discovery.probe().await.into_iter().filter_map(|contact| contact.probe.ok()) {
+            if found.cluster == Some(cluster.id)
+                && !cluster.reachable().contains(&found.node)
+                && !state.removed.contains(&found.node)
+            {
+                cluster.pool.set_address(found.node, &found.address);
+                cluster.pool.node(found.node).dial();
+            }
+        }
+        pause = LONGEST.min(2 * pause);
+    }
+}

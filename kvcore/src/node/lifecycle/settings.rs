@@ -1,0 +1,89 @@
+//! Keeps the cluster metadata and the data directory in step with the settings that the node runs with.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::metadata::Change;
+use crate::node::context::{ClusterView, Disk};
+use crate::node::storage::network;
+use crate::raft::blocking;
+use crate::types::config::NodeOptions;
+use crate::types::{Error, Kind, Result, level};
+
+/// The timeout of the change, and the pause after it.
+const DECIDE: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// Runs until it is dropped.
+pub(super) async fn run(cluster: &ClusterView, disk: &Disk, options: &Arc<NodeOptions>) {
+    let (mut watch, mut recorded) = (cluster.metadata.watch(), None);
+    loop {
+        let state = watch.borrow_and_update().clone();
+        let alone = state.members.contains_key(&cluster.node).then_some(state.members.len() == 1);
+        if let Some(alone) = alone.filter(|_| alone != recorded) {
+            recorded = record(disk, options, alone).await.ok().map(|()| alone);
+        }
+        if let Some(change) = difference(cluster, options).filter(|_| state.level >= level::DEPLOYS)
+        {
+            match cluster.decide(&change, DECIDE).await {
+                Ok(_) => tracing::info!(?change, "the node's settings have taken effect"),
+                Err(error) => tracing::debug!(%error, "the node's settings are not committed yet"),
+            }
+            tokio::time::sleep(PAUSE).await;
+        } else if watch.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn record(disk: &Disk, options: &Arc<NodeOptions>, alone: bool) -> Result<()> {
+    let (storage, options) = (disk.storage.clone(), options.clone());
+    let recorded = blocking(move || {
+        let Some(dir) = storage.directory() else { return Ok(()) };
+        storage.check_in_place()?;
+        if alone { network::remove(dir) } else { network::save(dir, &options) }
+    });
+    recorded
+        .await
+        .inspect_err(|error| tracing::debug!(%error, "cannot record the network settings"))
+}
+
+/// The change that makes the metadata agree with the options, if it does not.
+fn difference(cluster: &ClusterView, options: &NodeOptions) -> Option<Change> {
+    let (state, node, ephemeral) = (cluster.state(), cluster.node, options.ephemeral);
+    let (member, weight_milli) = (state.members.get(&node)?, options.weight_milli().ok()?);
+    let zone = options.zone.clone().filter(|zone| !zone.is_empty());
+    let same = (&member.zone, member.weight_milli, state.is_ephemeral(node))
+        == (&zone, weight_milli, ephemeral);
+    (!same).then_some(Change::Reconfigure { node, zone, weight_milli, ephemeral })
+}
+
+/// Warns if the feature level is too low for a setting to take effect.
+pub(super) fn report_deferred(cluster: &ClusterView, options: &NodeOptions) {
+    let feature = "a change of zone, weight or ephemeral";
+    if difference(cluster, options).is_some()
+        && let Err(error) = level::require(cluster.state().level, level::DEPLOYS, feature)
+    {
+        tracing::warn!("a setting is ignored for now: {error}");
+    }
+}
+
+/// Refuses a plain `open` of a member's directory that has no recorded settings, as that of an older version.
+///
+/// # Errors
+/// `InvalidArgument` if the member would move to an address that the others cannot be expected to reach.
+pub(super) fn check_plain_open(cluster: &ClusterView, options: &NodeOptions) -> Result<()> {
+    let state = cluster.state();
+    let plain =
+        options.same_user_only && !options.has_network_settings() && options.former.is_none();
+    let local =
+        |address: &str| address.parse().is_ok_and(|it: SocketAddr| it.ip() == Ipv4Addr::LOCALHOST);
+    match state.members.get(&cluster.node) {
+        Some(me) if plain && state.members.len() > 1 && !local(&me.address) => {
+            let cause = "the data directory belongs to a member of a cluster; open it with that member's listen address";
+            Err(Error::new(Kind::InvalidArgument, cause).with("member_address", &me.address))
+        }
+        _ => Ok(()),
+    }
+}

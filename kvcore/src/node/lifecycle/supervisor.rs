@@ -1,0 +1,152 @@
+//! Owns a node for its host process.
+//!
+//! An ephemeral member is removed within seconds of becoming unreachable, although it may only be paused or cut off. It
+//! then joins again under a new id, and the clients in its process carry on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::RwLock;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinSet;
+
+use super::running::{Node, local_caller};
+use super::{drain, rebuild};
+use crate::metadata::Change;
+use crate::node::context::{ClusterView, Departed, Departure};
+use crate::node::service::dispatch::Handlers;
+use crate::rpc::message::request;
+use crate::rpc::{Answer, Caller, Handler, Monitored, Peer};
+use crate::types::config::NodeOptions;
+use crate::types::{Error, NodeId, Result, Seam, level};
+
+/// The pause after a failed attempt, and the timeout of a metadata change.
+const RETRY: Duration = Duration::from_secs(1);
+
+type Slot = Arc<Mutex<Option<Node>>>;
+
+/// A node, and the task that restarts it.
+#[derive(Default)]
+pub(crate) struct Supervisor {
+    node: Slot,
+    task: JoinSet<()>,
+}
+
+/// The id and the handlers of the node's latest start.
+pub(crate) struct Current(RwLock<(NodeId, Arc<Handlers>)>);
+
+impl Current {
+    pub(crate) fn id(&self) -> NodeId {
+        self.0.read().0
+    }
+
+    pub(crate) fn metrics(&self) -> BoxFuture<'static, Result<String>> {
+        self.0.read().1.metrics()
+    }
+}
+
+impl Handler for Current {
+    fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
+        self.0.read().1.handle(caller, request, timeout)
+    }
+}
+
+impl Supervisor {
+    /// Starts the node. After a failure or a cancellation, call [`close`](Supervisor::close) too.
+    pub(crate) fn start(&self, options: NodeOptions, seam: Seam) -> BoxFuture<'static, Result<()>> {
+        let slot = self.node.clone();
+        Box::pin(async move { Node::start_in(&mut *slot.lock().await, options, seam).await })
+    }
+
+    /// Begins to watch the started node. `describe` gets it, and the handles that stay valid if it rejoins.
+    pub(crate) async fn watch<T>(
+        &mut self,
+        describe: impl FnOnce(&Node, Arc<Current>, Peer, watch::Receiver<Option<Departure>>) -> T,
+    ) -> Result<T> {
+        let slot = self.node.lock().await;
+        let node = slot.as_ref().ok_or_else(|| Error::internal("the node has not started"))?;
+        let current = Arc::new(Current(RwLock::new((node.id(), node.handlers.0.clone()))));
+        if !node.core.options.ephemeral {
+            return Ok(describe(node, current, node.peer(), node.departed()));
+        }
+        let (departed, receiver) = watch::channel(None);
+        let draining = node.core.cluster.state().is_draining(node.id());
+        self.task.spawn(Box::pin(supervise(
+            self.node.clone(),
+            current.clone(),
+            departed,
+            draining,
+        )));
+        let peer = Peer::local(current.clone(), local_caller(&node.core));
+        Ok(describe(node, current, peer, receiver))
+    }
+
+    /// Stops the node. With `drain`, an ephemeral one first moves its replicas away.
+    ///
+    /// # Errors
+    /// As [`Node::stop`].
+    pub(crate) async fn close(mut self, drain: bool) -> Result<()> {
+        self.task.shutdown().await;
+        let Some(node) = self.node.lock().await.take() else { return Ok(()) };
+        // Without tasks it has not begun to serve.
+        if drain && node.core.options.ephemeral && !node.tasks.is_empty() {
+            node.handlers.0.set_ready(false, false);
+            Box::pin(drain::run(&node.core)).await;
+        }
+        Box::pin(node.stop()).await
+    }
+}
+
+/// Restarts the node after each removal that nobody asked for. `draining` is whether its last run ended in a drain.
+async fn supervise(slot: Slot, current: Arc<Current>, departed: Departed, mut draining: bool) {
+    let mut slot = slot.lock().await;
+    while let Some(node) = &*slot {
+        let (cluster, mut ended, mut asked) = (&node.core.cluster, node.departed(), false);
+        *current.0.write() = (node.id(), node.handlers.0.clone());
+        tokio::select! {
+            biased;
+            () = follow_leave(cluster, std::mem::take(&mut draining), &mut asked) => {}
+            _ = ended.wait_for(Option::is_some) => {}
+        }
+        let departure = ended.borrow().clone();
+        // Below that level only an operator removes a member.
+        if asked
+            || cluster.state().level < level::DEPLOYS
+            || !matches!(departure, Some(Departure::Removed))
+        {
+            departed.send_replace(departure);
+            return;
+        }
+        let (mut options, seam) = (NodeOptions::clone(&node.core.options), node.core.seam.clone());
+        options.former = Some((cluster.id, rebuild::peers(cluster)));
+        options.listen = node.listen.to_string();
+        options.http_listen = node.http.map(|address| address.to_string());
+        if let Some(node) = slot.take()
+            && let Err(error) = node.stop().await
+        {
+            tracing::warn!(%error, "the removed node did not stop cleanly");
+        }
+        while let Err(error) = Node::start_in(&mut slot, options.clone(), seam.clone()).await {
+            tracing::error!(%error, "cannot join the cluster again; will retry");
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+}
+
+/// Cancels the leave of an unfinished drain, then tracks in `asked` whether a leave has been requested since.
+async fn follow_leave(cluster: &ClusterView, draining: bool, asked: &mut bool) {
+    let (node, mut watch) = (cluster.node, cluster.metadata.watch());
+    while draining && cluster.state().is_draining(node) {
+        if let Err(error) = cluster.decide(&Change::CancelLeave { node }, RETRY).await {
+            tracing::debug!(%error, "cannot cancel the leave yet");
+        }
+        tokio::time::sleep(RETRY / 10).await;
+    }
+    loop {
+        *asked = watch.borrow_and_update().members.get(&node).map_or(*asked, |me| me.leaving);
+        if watch.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Which ephemeral members store data, and which are spares. Pure functions of the metadata and the nodes' reports.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use itertools::Itertools;
+
+use crate::metadata::{Change, Member, Role, State};
+use crate::node::context::Vitals;
+use crate::types::NodeId;
+
+/// The next change of a role, if one is due. `vitals` has the reachable nodes.
+pub(super) fn next_change(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> Option<Change> {
+    if state.ephemeral.roles.is_empty() {
+        return None;
+    }
+    if !state.members.values().any(Member::stays) {
+        // The member that was to keep the data has died, so one of those that drain must.
+        let draining = vitals.keys().filter(|node| state.is_draining(**node));
+        let node = *draining.max_by_key(|node| state.table.replicas_on(**node))?;
+        return Some(Change::CancelLeave { node });
+    }
+    let storing = Vec::from_iter(state.storing());
+    let factor = usize::from(state.scaling().replication_factor);
+    let best = best_spare(state, &storing, vitals);
+    let promote = |spare: &Member| Change::Assign { node: spare.node, role: Role::Storing };
+    if storing.len() < factor {
+        return best.map(|(spare, _)| promote(spare));
+    }
+    // The other changes are optional, and wait for repairs.
+    let reports: Vec<_> = storing.iter().map(|it| vitals.get(&it.node)).collect::<Option<_>>()?;
+    if state.is_evacuating() || state.tuning.paused || !state.scale.splits.is_empty() {
+        return None;
+    }
+    let bytes: u64 = reports.iter().map(|it| it.bytes).sum();
+    let each = reports.iter().map(|it| capacity(it)).min()?;
+    let fits = |bytes: u64, nodes: usize| bytes <= each.saturating_mul(nodes as u64);
+    let spread = |members: &mut dyn Iterator<Item = &Member>| zones(members).min(factor);
+    let now = spread(&mut storing.iter().copied());
+    if let Some((spare, report)) = best
+        && !report.is_new(state)
+        && state.moves.is_empty()
+        && (!fits(bytes, storing.len())
+            || spread(&mut storing.iter().copied().chain([spare])) > now)
+    {
+        return Some(promote(spare));
+    }
+    // With a margin, so that a size near the limit does not move data back and forth.
+    if storing.len() == factor || !fits(bytes.saturating_add(bytes / 2), storing.len() - 1) {
+        return None;
+    }
+    let dispensable = storing.iter().map(|it| it.node).filter(|node| {
+        state.is_ephemeral(*node)
+            && spread(&mut storing.iter().copied().filter(|it| it.node != *node)) == now
+    });
+    let node = dispensable.min_by_key(|node| state.table.replicas_on(*node))?;
+    Some(Change::Assign { node, role: Role::Spare })
+}
+
+/// The bytes that a node should hold at most: half of its space, and well within what it can drain.
+fn capacity(report: &Vitals) -> u64 {
+    let space = report.room.unwrap_or(report.memory_room).saturating_add(report.bytes);
+    (space / 2).min(report.drain_bytes.map_or(u64::MAX, |bytes| bytes / 4 * 3))
+}
+
+/// The number of failure zones. A member without a zone is one by itself.
+fn zones<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
+    members.map(|member| member.zone.as_ref().ok_or(member.node)).sorted().dedup().count()
+}
+
+/// The spare to promote: one that has run for a while, in an unused zone, and of those the newest, which a deploy
+/// replaces last. If all have just started, the one that has run longest.
+fn best_spare<'a>(
+    state: &'a State,
+    storing: &[&Member],
+    vitals: &'a BTreeMap<NodeId, Vitals>,
+) -> Option<(&'a Member, &'a Vitals)> {
+    let spares = state.members.values().filter(|it| it.stays() && state.is_spare(it.node));
+    let reported = spares.filter_map(|spare| Some((spare, vitals.get(&spare.node)?)));
+    reported.filter(|(_, it)| !it.full && !it.stalled).min_by_key(|(spare, report)| {
+        let new = report.is_new(state);
+        let zones = zones(storing.iter().copied().chain([*spare]));
+        (report.closing, new, Reverse((zones, report.uptime.filter(|_| new), spare.metadata)))
+    })
+}
+
+/// For previews: promotes the spares that the replication factor needs.
+pub(crate) fn assume_promoted(state: &mut State) {
+    let vitals = state.members.keys().map(|node| (*node, Vitals::default())).collect();
+    while state.storing().count() < state.scaling().replication_factor.into()
+        && let Some(Change::Assign { node, role }) = next_change(state, &vitals)
+    {
+        state.ephemeral.roles.insert(node, role);
+    }
+}
+
+#[cfg(test)]
+#[path = "spares_test.rs"]
+mod tests;

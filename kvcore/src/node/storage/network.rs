@@ -1,0 +1,114 @@
+//! The network settings that a member's directory records, for an open that gives none.
+//!
+//! The file exists only while the cluster has other members. Without it, such an open would move the member to a loopback
+//! port, and a copy of the directory would take its place. All calls block.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::identity::Identity;
+use crate::types::config::{DEFAULT_LISTEN, NodeOptions, TlsConfig};
+use crate::types::os::{host_name, replace_file};
+use crate::types::{Error, Kind, Result};
+
+pub(crate) const NAME: &str = "distkv-network.json";
+
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Record {
+    /// Tells the directory from a copy.
+    origin: String,
+    listen: String,
+    advertise: Option<String>,
+    join: Vec<String>,
+    http_listen: Option<String>,
+    tls: TlsConfig,
+    allow_plaintext: bool,
+    same_user_only: bool,
+    zone: Option<String>,
+    weight: f64,
+    ephemeral: bool,
+    drain_timeout: Option<Duration>,
+}
+
+/// A hash of the host name and the inode. The device number may change in a reboot.
+fn origin(dir: &Path) -> Result<String> {
+    Ok(format!("{:016x}", xxh3_64_with_seed(host_name().as_bytes(), fs::metadata(dir)?.ino())))
+}
+
+fn load(dir: &Path) -> Option<Record> {
+    serde_json::from_slice(&fs::read(dir.join(NAME)).ok()?).ok()
+}
+
+/// Records the settings, unless they are recorded already.
+pub(crate) fn save(dir: &Path, options: &NodeOptions) -> Result<()> {
+    let record = Record {
+        origin: origin(dir)?,
+        listen: options.listen.clone(),
+        advertise: options.advertise.clone(),
+        join: options.join.clone(),
+        http_listen: options.http_listen.clone(),
+        tls: options.tls.clone(),
+        allow_plaintext: options.allow_plaintext,
+        same_user_only: options.same_user_only,
+        zone: options.zone.clone(),
+        weight: options.weight,
+        ephemeral: options.ephemeral,
+        drain_timeout: options.drain_timeout,
+    };
+    if load(dir).as_ref() != Some(&record) {
+        replace_file(
+            &dir.join(NAME),
+            &serde_json::to_vec_pretty(&record).map_err(io::Error::from)?,
+        )?;
+    }
+    Ok(())
+}
+
+/// Deletes the record, if there is one.
+pub(crate) fn remove(dir: &Path) -> Result<()> {
+    match load(dir).map(|_| fs::remove_file(dir.join(NAME))) {
+        Some(Err(error)) if error.kind() != ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Adds the recorded settings to options that have no network settings.
+///
+/// # Errors
+/// `InvalidArgument` for a copy of a member's directory; as [`Identity::load`].
+pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOptions> {
+    let dir = options.data_dir.clone().filter(|_| !options.has_network_settings());
+    let Some((record, dir)) = dir.and_then(|dir| Some((load(&dir)?, dir))) else {
+        return Ok(options);
+    };
+    let Some(place) = Identity::load(&dir)?.and_then(|it| it.place) else { return Ok(options) };
+    let addressed = record.listen != DEFAULT_LISTEN || record.advertise.is_some();
+    // A node that is started with the same default address as before may well have been moved.
+    if (addressed || options.same_user_only) && record.origin != origin(&dir)? {
+        let cause = "the data directory is a copy of a cluster member's, and would take that member's place; \
+                     to move the member here, set listen; to read the copy, use `distkv salvage`";
+        return Err(Error::new(Kind::InvalidArgument, cause).with("data_dir", dir.display()));
+    }
+    if !options.tls.is_enabled() && !options.allow_plaintext {
+        (options.tls, options.allow_plaintext) = (record.tls, record.allow_plaintext);
+    }
+    if addressed {
+        options.same_user_only = record.same_user_only;
+    }
+    if options.weight == NodeOptions::default().weight {
+        options.weight = record.weight;
+    }
+    (options.listen, options.advertise) = (record.listen, record.advertise);
+    (options.join, options.ephemeral) = (record.join, record.ephemeral);
+    options.http_listen = options.http_listen.or(record.http_listen);
+    options.drain_timeout = options.drain_timeout.or(record.drain_timeout);
+    options.zone = options.zone.take().or(record.zone);
+    options.former.get_or_insert((place.cluster, Vec::new()));
+    options.validate().map(|()| options)
+}

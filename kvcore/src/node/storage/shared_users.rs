@@ -1,0 +1,80 @@
+//! The second lock of a shared store, which tells whether the service still uses the directory.
+//!
+//! Each participant with network settings holds a shared lock on the file. The file also holds the last host's note to
+//! the others. It is not synced, and a note that does not parse counts as none. All calls block.
+
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::sharing::open_own;
+use crate::types::Result;
+use crate::types::os::LockFile;
+
+const NAME: &str = "distkv-shared-users";
+/// The size to which the name and the note are padded.
+const RECORD: usize = 4096;
+/// Another participant's check holds the lock for a moment too, so a check that fails is repeated.
+const CHECKS: usize = 3;
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// How the last attempt to host the node has ended.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Note {
+    /// It was drained, as far as that was possible.
+    Drained,
+    /// Its start failed. `attempt` is random, and `options` is a hash of the settings.
+    Failed { attempt: u64, options: u64, code: u32, message: String },
+}
+
+/// One participant's handle on the file.
+pub(crate) struct SharedUsers(LockFile);
+
+impl SharedUsers {
+    /// # Errors
+    /// As [`SharedFile::open`](super::sharing::SharedFile::open).
+    pub(crate) fn open(dir: &Path) -> Result<SharedUsers> {
+        open_own(dir, NAME).map(SharedUsers)
+    }
+
+    /// Counts this participant as a user. It fails during another one's check, so call it regularly.
+    pub(crate) fn enter(&self) {
+        drop(self.0.try_lock_shared());
+    }
+
+    /// Stops counting this participant.
+    pub(crate) fn exit(&self) {
+        drop(self.0.unlock());
+    }
+
+    /// Whether there is no user. Only for a participant that is none itself.
+    pub(crate) fn is_unused(&self) -> bool {
+        (0..CHECKS).any(|_| {
+            let free = self.0.try_lock().is_ok();
+            if free {
+                self.exit()
+            } else {
+                std::thread::sleep(PAUSE)
+            }
+            free
+        })
+    }
+
+    pub(crate) fn note(&self) -> Option<Note> {
+        let mut record = [0; RECORD];
+        self.0.read_exact_at(&mut record, 0).ok()?;
+        serde_json::from_slice(record.strip_prefix(NAME.as_bytes())?).ok()
+    }
+
+    /// Replaces the note, if the disk allows. Only for the holder of the host's lock.
+    pub(crate) fn set_note(&self, note: Option<&Note>) {
+        if self.note().as_ref() != note {
+            let mut record =
+                format!("{NAME} {}", serde_json::to_string(&note).unwrap_or_default()).into_bytes();
+            record.resize(RECORD, b' ');
+            drop(self.0.write_all_at(&record, 0));
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Finds out who is at an address or behind a name, without opening a link.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering;
+
+use super::{DIAL, Pool};
+use crate::rpc::grpc::{self, Names};
+use crate::rpc::link::activity::Activity;
+use crate::rpc::link::handshake::{self, Identity, Probed};
+use crate::rpc::message::{Hello, frame};
+use crate::types::{Error, Kind, NodeId, Result};
+
+impl Pool {
+    /// Sets what probes learn as [`Probed::bootstrapping`].
+    pub fn set_bootstrapping(&self, bootstrapping: bool) {
+        self.0.bootstrapping.store(bootstrapping, Ordering::SeqCst);
+    }
+
+    /// Sets what probes learn as [`Probed::discovered`].
+    pub(crate) fn set_discovered(&self, hash: u64) {
+        self.0.discovered.store(hash, Ordering::SeqCst);
+    }
+
+    /// Looks up the host of a `host:port`.
+    ///
+    /// # Errors
+    /// `Unavailable` if it has no address, or the lookup takes more than 3 s.
+    pub(crate) async fn resolve(&self, address: &str) -> Result<BTreeSet<IpAddr>> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let found = tokio::time::timeout(DIAL, self.0.names.resolve(host)).await;
+        match found.unwrap_or_else(|late| Err(late.into())) {
+            Ok(found) => Ok(found.iter().map(SocketAddr::ip).collect()),
+            Err(cause) => Err(Error::new(Kind::Unavailable, format!("could not connect: {cause}"))
+                .with("address", address)),
+        }
+    }
+
+    /// Probes one address of a name. The node's certificate may be for either.
+    pub(crate) async fn probe_at(&self, address: &str, ip: IpAddr) -> Result<Probed> {
+        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        match (self.probe_with(address, Names::fixed(ip)).await, port) {
+            (Err(error), Some(port)) if error.kind().is_denial() => {
+                self.probe(&SocketAddr::new(ip, port).to_string()).await
+            }
+            (probed, _) => probed.map_err(|error| error.with("ip", ip)),
+        }
+    }
+
+    /// Asks who is at an address. Uses a connection of its own, so the answer is never older than the call.
+    ///
+    /// # Errors
+    /// `Unavailable` if no node answers within 3 s; `Unsupported` for another protocol.
+    pub async fn probe(&self, address: &str) -> Result<Probed> {
+        self.probe_with(address, self.0.names.clone()).await
+    }
+
+    async fn probe_with(&self, address: &str, names: Names) -> Result<Probed> {
+        let probe = async {
+            let (mut outgoing, mut incoming, _) = grpc::client::dial(
+                address,
+                names,
+                self.0.window,
+                Activity::default(),
+                self.security(),
+            )
+            .await?;
+            let ours = Hello { probe: true, ..Identity::default().hello(false, 0) };
+            handshake::send(&mut outgoing, frame::Body::Hello(ours)).await?;
+            let theirs = handshake::receive(&mut incoming).await?;
+            let (node, bootstrapping) = (NodeId(theirs.node), theirs.bootstrapping);
+            Ok(Probed {
+                address: theirs.address.clone(),
+                node,
+                bootstrapping,
+                discovered: theirs.discovered,
+                cluster: Identity::default().admit(theirs, 0)?.cluster,
+            })
+        };
+        let late = |_| Err(Error::new(Kind::Unavailable, "timed out waiting for the peer"));
+        tokio::time::timeout(DIAL, probe)
+            .await
+            .unwrap_or_else(late)
+            .map_err(|error| error.with("address", address))
+    }
+}

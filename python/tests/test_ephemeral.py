@@ -1,0 +1,84 @@
+"""Nodes whose disks end with their instances."""
+
+import os
+import signal
+import subprocess
+import sys
+
+import distkv
+from instances import DATA, is_whole, replicas, together, until
+
+
+def test_spares_hold_nothing_until_the_others_close_together(service):
+    blue = service.three(ephemeral=True)
+    green = together(lambda n: service.node(n, ephemeral=True), range(3, 6))
+    db = green[0].client()
+    until(lambda: replicas(db) == [0, 0, 0, 4, 4, 4])
+    assert not db.plan().moves
+    db.tune(paused=True)
+    together(distkv.Node.close, blue)
+    until(lambda: replicas(db) == [4, 4, 4])
+    assert is_whole(db)
+
+
+def test_after_a_full_stop_one_directory_has_the_data_and_the_others_join_it(service, caplog):
+    before = service.three(ephemeral=True)
+    together(distkv.Node.close, before)
+    until(lambda: "is the last member" in caplog.text)
+    db = together(lambda n: service.node(n, ephemeral=True), range(3))[0].client()
+    until(lambda: replicas(db) == [4, 4, 4])
+    assert is_whole(db)
+    assert len({it.id for it in db.members()} & {it.id for it in before}) == 1
+
+
+def test_a_drain_that_cannot_finish_is_predicted_and_logged(service, caplog):
+    nodes = service.three(ephemeral=True)
+    nodes[2].close()
+    hasty, db = service.node(2, ephemeral=True, drain_timeout="1ms"), nodes[0].client()
+    until(lambda: replicas(db) == [4, 4, 4])
+    db.put_many({f"large {n}": os.urandom(100_000) for n in range(32)}, timeout=30)
+    until(lambda: any("raise drain_timeout" in problem for problem in db.health().problems))
+    hasty.close()
+    until(lambda: "the drain timed out" in caplog.text and str(service.dir(2)) in caplog.text)
+    service.node(2, ephemeral=True)
+    until(lambda: [(it.state, it.replicas) for it in db.members()] == [("up", 4)] * 3)
+
+
+def test_a_paused_member_is_removed_and_rejoins_with_its_clients(service):
+    program = f"""
+import distkv
+db = distkv.open({str(service.dir(2))!r}, ephemeral=True, **{service.settings(2)!r})
+input()
+print(db.get("key 1", timeout=30))
+"""
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    paused = service.enter_context(subprocess.Popen([sys.executable, "-c", program], **pipes))
+    service.callback(paused.kill)
+    db = together(lambda n: service.node(n, ephemeral=True), range(2))[0].client()
+    until(lambda: replicas(db) == [4, 4, 4])
+    db.put_many(DATA, timeout=30)
+    service.node(3, ephemeral=True)
+    paused.send_signal(signal.SIGSTOP)
+    until(lambda: service.address(2) not in [it.address for it in db.members()])
+    paused.send_signal(signal.SIGCONT)
+    until(lambda: replicas(db) == [0, 4, 4, 4])
+    assert paused.communicate("\n", timeout=60)[0] == "b'value'\n"
+
+
+def test_one_that_was_told_to_leave_does_not_rejoin(service):
+    db = service.three(ephemeral=True)[0].client()
+    spare = service.node(3, ephemeral=True)
+    db.leave(spare.id)
+    assert spare.wait_departed(timeout=60)
+
+
+def test_the_last_process_of_a_shared_store_drains_it_despite_a_command(service):
+    host, db, _ = together(lambda n: service.shared(n, ephemeral=True), range(3))
+    db.put_many(DATA, timeout=30)
+    workers, node = [service.shared(0, ephemeral=True) for _ in range(2)], host.status().node
+    command = service.enter_context(distkv.connect(service.dir(0)))
+    host.close()
+    assert until(workers[0].status).node == node
+    together(distkv.Client.close, workers)
+    until(lambda: replicas(db) == [4, 4])
+    assert is_whole(command)

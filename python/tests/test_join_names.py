@@ -1,0 +1,48 @@
+"""One DNS name in `join` for all nodes."""
+
+import distkv
+from instances import DATA, cluster_of, is_whole, until
+
+
+def test_a_name_forms_a_cluster_when_its_records_come_late_and_finds_it_when_all_change(service):
+    service.publish([])
+    flags = ["--join", service.name, "--bootstrap-expect=3"]
+    nodes = [service.serve(n, *flags) for n in range(3)]
+    service.publish(range(3))
+    assert len({cluster_of(node) for node in nodes}) == 1
+    with distkv.connect(service.address(0), timeout=30) as db:
+        db.put_many(DATA)
+        until(db.health)
+    for node in nodes:
+        node.kill()
+        node.wait()
+    moved = [service.serve(n + 3, *flags, disk=n) for n in range(3)]
+    assert len({cluster_of(node) for node in moved}) == 1
+    service.publish(range(3, 6))
+    with distkv.connect(service.address(3), timeout=30) as db:
+        assert is_whole(db)
+
+
+def test_overlapping_parts_of_the_records_form_no_two_clusters(service):
+    parts = [[0, 1, 2]] * 3 + [[2, 3, 4]] * 2
+    for n, part in enumerate(parts):
+        service.publish(part, f"records {n}")
+    nodes = [service.serve(n, "--join", service.name, "--bootstrap-expect=3", records=f"records {n}") for n in range(5)]
+    assert len({cluster_of(node) for node in nodes}) == 1
+
+
+def test_instances_share_a_certificate_for_the_name(service):
+    ca, tls = service.root / "ca", service.root / "tls"
+    assert service.run("certs", "ca", ca).wait() == 0
+    assert service.run("certs", "node", "service.test", "--ca", ca, "--out", tls).wait() == 0
+    service.publish(range(3))
+    secure = ["--tls-dir", tls, "--tls-server-name=service.test"]
+    for n in range(3):
+        service.serve(n, "--join", service.name, "--bootstrap-expect=3", "--ephemeral", *secure)
+    assert service.run("health", "--wait=60", "--endpoints", service.name, *secure).wait() == 0
+
+
+def test_a_client_passes_over_an_address_whose_node_does_not_serve(service):
+    service.three()[0].leave(timeout=60)
+    service.publish(range(3))
+    assert service.run("get", "key 1", "--timeout=30", "--endpoints", service.name).stdout.read().strip() == "value"

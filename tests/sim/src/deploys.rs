@@ -1,0 +1,274 @@
+//! A service's instances under a deployment tool that knows only a probe, SIGTERM and SIGKILL, and deletes each old disk.
+//!
+//! Odd seeds use ephemeral nodes. Even seeds use ordinary ones, where each old instance exits before the next new one starts.
+
+use std::thread;
+use std::time::Duration;
+
+use kvcore::api::{CallOptions, Client, Retune};
+use rand::rngs::SmallRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+
+use crate::clients::{Callers, connect};
+use crate::machine::{self, HostId};
+use crate::nodes::{Seat, address};
+use crate::scaling::Scaling;
+use crate::scenario::{RECOVERY, Told, at_rest, look_again, wait};
+use crate::{Options, checks};
+
+/// Few enough for addresses to be used again.
+const HOSTS: usize = 12;
+const EVENTS: usize = 4;
+/// Between SIGTERM and SIGKILL.
+const GRACE: Duration = Duration::from_secs(30);
+
+type Outcome = Result<(), String>;
+type Event = (&'static str, fn(&mut Service) -> Outcome);
+
+const FOR_ALL: [Event; 4] = [
+    ("rolling deploy", Service::rolling),
+    ("killed instance", Service::kill_one),
+    ("short-lived instances", Service::short_lived),
+    ("restart in place", Service::restart),
+];
+const FOR_EPHEMERAL: [Event; 4] = [
+    ("blue-green", Service::blue_green),
+    ("scale out and in", Service::scale),
+    ("kill during a drain", Service::kill_during_drain),
+    ("full stop", Service::full_stop),
+];
+
+/// The names of all events.
+pub fn names() -> Vec<String> {
+    FOR_ALL.iter().chain(&FOR_EPHEMERAL).map(|event| event.0.into()).collect()
+}
+
+struct Service {
+    /// Oldest first.
+    running: Vec<Seat>,
+    /// With the time of SIGTERM.
+    stopping: Vec<(Seat, Duration)>,
+    ephemeral: bool,
+    zoned: bool,
+    random: SmallRng,
+}
+
+/// Runs the scenario of one seed.
+pub fn run(seed: u64, _: &Options, told: &mut Told) -> Outcome {
+    let (ephemeral, random) = (seed % 2 == 1, SmallRng::seed_from_u64(seed));
+    let zoned = seed.is_multiple_of(5);
+    let mut service =
+        Service { running: Vec::new(), stopping: Vec::new(), ephemeral, zoned, random };
+    service.add(3);
+    service.ready()?;
+    let endpoints = Vec::from_iter((1..=HOSTS).map(address));
+    let client = connect(&endpoints.join(","));
+    // The last old instance of an ordinary deploy has no newcomer after it, and waiting for the default takes long.
+    let timeout = Retune { dead_node_timeout_ms: Some(40_000), ..Retune::default() };
+    wait(RECOVERY, || {
+        client.tune(timeout, CallOptions::default()).wait().map(drop).map_err(|it| it.to_string())
+    })?;
+    let scaling = Scaling { automatic: false, few_replicas: false, keeps_plain: true };
+    let callers = Callers::start(2, &endpoints, seed, scaling);
+    let events = Vec::from_iter(FOR_ALL.iter().chain(FOR_EPHEMERAL.iter().filter(|_| ephemeral)));
+    let mut history = Vec::new();
+    for nth in 0..EVENTS {
+        let (name, event) =
+            if nth == 1 { FOR_ALL[0] } else { **events.choose(&mut service.random).unwrap() };
+        history.push((name, machine::elapsed().as_secs()));
+        *told.faults.entry(name.into()).or_default() += 1;
+        let outcome = event(&mut service).and_then(|()| service.recover(&client));
+        outcome.map_err(|why| format!("{history:?}: {why}"))?;
+    }
+    wait(RECOVERY, || match client.members().wait() {
+        Ok(members) if !ephemeral || members.len() == service.running.len() => {
+            service.running.iter().try_for_each(at_rest)
+        }
+        other => Err(format!("{history:?}: a dead member remains: {other:?}")),
+    })?;
+    let mut seen = callers.end();
+    let last = look_again(&client, &mut seen)?;
+    told.operations = seen.len();
+    checks::linearizable(&seen)?;
+    checks::once(&seen, &last, true, &|_| false)?;
+    // Ephemeral nodes would drain, and leave nothing to compare.
+    if !ephemeral {
+        service.close_all()?;
+        told.identified = checks::identities(&service.hosts())?;
+        told.compared = checks::identical(&service.hosts())?;
+    }
+    Ok(())
+}
+
+impl Service {
+    /// What the service's name would resolve to.
+    fn hosts(&self) -> Vec<HostId> {
+        self.running.iter().chain(self.stopping.iter().map(|it| &it.0)).map(Seat::host).collect()
+    }
+
+    /// Starts instances with empty disks.
+    fn add(&mut self, count: usize) {
+        let mut free = Vec::from_iter((1..=HOSTS).filter(|host| !self.hosts().contains(host)));
+        free.shuffle(&mut self.random);
+        let all = [&self.hosts(), &free[..count]].concat();
+        for host in &free[..count] {
+            let mut seat = Seat::new(*host, None);
+            (seat.ephemeral, seat.bootstrap_expect) = (self.ephemeral, Some(3));
+            seat.zone = self.zoned.then(|| (host % 3).to_string());
+            seat.start(&all);
+            self.running.push(seat);
+        }
+    }
+
+    /// Deletes the disks of instances that have exited or used up their grace period.
+    fn reap(&mut self) {
+        let over = |(seat, since): &mut (Seat, Duration)| {
+            seat.is_down() || machine::elapsed() > *since + GRACE
+        };
+        self.stopping.extract_if(.., over).for_each(|(mut seat, _)| seat.wipe());
+    }
+
+    /// Waits for the readiness probes of all instances.
+    fn ready(&mut self) -> Outcome {
+        wait(RECOVERY, || {
+            self.reap();
+            self.running.iter().try_for_each(|seat| {
+                if let Some(why) = seat.ended() {
+                    panic!("the node on host {} has ended: {why:?}", seat.host());
+                }
+                let metrics = seat.node().and_then(|node| node.metrics().wait().ok());
+                let ready = metrics.is_some_and(|text| text.contains("\ndistkv_ready 1"));
+                ready.then_some(()).ok_or(format!("host {} is not ready", seat.host()))
+            })
+        })
+    }
+
+    fn terminate(&mut self, nth: usize) {
+        let seat = self.running.remove(nth);
+        seat.close();
+        self.stopping.push((seat, machine::elapsed()));
+    }
+
+    fn exited(&mut self) -> Outcome {
+        wait(RECOVERY, || {
+            self.reap();
+            self.stopping.is_empty().then_some(()).ok_or("an instance does not exit".into())
+        })
+    }
+
+    fn close_all(&mut self) -> Outcome {
+        self.running.iter().for_each(Seat::close);
+        wait(GRACE, || {
+            self.running.iter().all(Seat::is_down).then_some(()).ok_or("a node does not end".into())
+        })
+    }
+
+    /// Often very short, to hit moves in flight.
+    fn pause(&mut self) {
+        let longest = *[30, 500, 4000].choose(&mut self.random).unwrap();
+        thread::sleep(Duration::from_millis(self.random.random_range(0..longest)));
+    }
+
+    /// Waits until the cluster tolerates the next failure.
+    fn recover(&mut self, client: &Client) -> Outcome {
+        self.exited()?;
+        self.ready()?;
+        wait(RECOVERY, || match client.health(CallOptions::default()).wait() {
+            Ok(problems) if problems.is_empty() => Ok(()),
+            other => Err(format!("{other:?}")),
+        })
+    }
+
+    fn rolling(&mut self) -> Outcome {
+        for _ in 0..3 {
+            let surge = !self.ephemeral || self.random.random_bool(0.8);
+            if surge {
+                self.add(1);
+                self.ready()?;
+                self.pause();
+            }
+            self.terminate(0);
+            if !self.ephemeral {
+                self.exited()?;
+            } else if !surge {
+                self.pause();
+                self.add(1);
+                self.ready()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn kill_one(&mut self) -> Outcome {
+        self.running.remove(self.random.random_range(0..3)).wipe();
+        self.pause();
+        self.add(1);
+        Ok(())
+    }
+
+    /// Scripts with the service's settings, or a bad version in a crash loop.
+    fn short_lived(&mut self) -> Outcome {
+        for _ in 0..3 {
+            let count = self.random.random_range(1..=3);
+            self.add(count);
+            self.pause();
+            self.pause();
+            self.running.drain(3..).for_each(|mut seat| seat.wipe());
+            self.pause();
+        }
+        Ok(())
+    }
+
+    /// SIGTERM, and SIGKILL at any point of the shutdown. The disk stays.
+    fn restart(&mut self) -> Outcome {
+        let (nth, hosts) = (self.random.random_range(0..3), self.hosts());
+        self.running[nth].close();
+        self.pause();
+        self.running[nth].kill();
+        self.pause();
+        self.running[nth].start(&hosts);
+        Ok(())
+    }
+
+    fn blue_green(&mut self) -> Outcome {
+        self.add(3);
+        self.ready()?;
+        self.pause();
+        (0..3).for_each(|_| self.terminate(0));
+        Ok(())
+    }
+
+    fn scale(&mut self) -> Outcome {
+        self.add(7);
+        self.ready()?;
+        self.pause();
+        self.running.shuffle(&mut self.random);
+        for _ in 0..7 {
+            self.terminate(0);
+            thread::sleep(Duration::from_millis(self.random.random_range(0..100)));
+        }
+        Ok(())
+    }
+
+    /// Any one instance is killed while another drains, with two spares.
+    fn kill_during_drain(&mut self) -> Outcome {
+        self.add(2);
+        self.ready()?;
+        self.terminate(0);
+        self.pause();
+        self.running.remove(self.random.random_range(0..4)).wipe();
+        Ok(())
+    }
+
+    /// All stop together, and start again on their disks.
+    fn full_stop(&mut self) -> Outcome {
+        self.close_all()?;
+        let hosts = self.hosts();
+        for nth in 0..3 {
+            self.running[nth].start(&hosts);
+            self.pause();
+        }
+        Ok(())
+    }
+}
