@@ -204,6 +204,7 @@ static OPEN: Mutex<Vec<Weak<dyn Close>>> = Mutex::new(Vec::new());
 #[pyfunction]
 pub fn close_all(py: Python<'_>) -> PyResult<()> {
     guard(py, || {
+        py.detach(kvcore::api::cancel_ephemeral_starts);
         let open = std::mem::take(&mut *OPEN.lock());
         for handle in open.iter().rev().filter_map(Weak::upgrade) {
             if let Err(error) = handle.close(py) {

@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 import distkv
+import pytest
 from instances import DATA, is_whole, replicas, together, until
 
 
@@ -82,3 +83,32 @@ def test_the_last_process_of_a_shared_store_drains_it_despite_a_command(service)
     together(distkv.Client.close, workers)
     until(lambda: replicas(db) == [4, 4])
     assert is_whole(command)
+
+
+def test_groups_shrink_and_grow_back_although_moves_are_paused(service):
+    nodes = service.three(ephemeral=True)
+    db = nodes[0].client()
+    db.tune(paused=True)
+    nodes[2].close()
+    service.node(3, ephemeral=True)
+    until(lambda: replicas(db) == [4, 4, 4])
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_a_process_that_exits_during_its_start_gives_back_its_replicas(service, shared):
+    db = service.node(0, join=[], bootstrap_expect=None, ephemeral=True).client()
+    db.put_many(DATA | {f"large {n}": os.urandom(200_000) for n in range(64)}, timeout=30)
+    program = f"""
+import distkv, threading, contextlib
+opened = []
+def start():
+    with contextlib.suppress(distkv.CancelledError):
+        opened.append(distkv.open({str(service.dir(1))!r}, shared={shared}, ephemeral=True, **{service.settings(1)!r}))
+threading.Thread(target=start, daemon=True).start()
+with distkv.connect({service.address(0)!r}) as db:
+    while not (db.status().moves or opened):
+        pass
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
+    until(lambda: replicas(db) == [4])
+    assert is_whole(db)

@@ -46,3 +46,9 @@ def test_a_client_passes_over_an_address_whose_node_does_not_serve(service):
     service.three()[0].leave(timeout=60)
     service.publish(range(3))
     assert service.run("get", "key 1", "--timeout=30", "--endpoints", service.name).stdout.read().strip() == "value"
+
+
+def test_nodes_that_the_name_does_not_list_yet_create_no_cluster(service):
+    service.publish([0])
+    nodes = [service.serve(n, "--join", service.name, "--bootstrap-expect=2", "--start-timeout=3") for n in range(3)]
+    assert [node.stdout.readline() for node in nodes] == [""] * 3

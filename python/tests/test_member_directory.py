@@ -1,6 +1,7 @@
 """Opening a member's directory without its settings, or from several processes."""
 
 import shutil
+import socket
 
 import distkv
 import pytest
@@ -41,3 +42,10 @@ def test_every_worker_learns_why_the_node_cannot_start(service):
             service.shared(0, start_timeout=3)
 
     together(worker, range(4))
+
+
+def test_a_command_creates_no_cluster_where_the_service_failed_to_start(service):
+    with socket.create_server((service.ip(0), service.port)), pytest.raises(distkv.InvalidArgumentError):
+        service.shared(0)
+    with pytest.raises(distkv.InvalidArgumentError, match=r"failed to join.*cannot listen"):
+        distkv.connect(service.dir(0))

@@ -11,6 +11,12 @@ use crate::error::CallError;
 use crate::options::NodeOptions;
 use crate::record::Export;
 
+/// For a shutdown hook: cancels the starts of ephemeral nodes, and blocks until those have drained.
+#[uniffi::export]
+pub fn cancel_ephemeral_starts() {
+    kvcore::api::cancel_ephemeral_starts();
+}
+
 /// A node: it holds replicas, votes, and serves anyone. It runs until it is shut down, or until it and the
 /// clients made from it are gone. Usable from any thread.
 #[derive(uniffi::Object)]

@@ -45,6 +45,8 @@ pub use coordination::lock::{Lock, LockOptions};
 pub use coordination::queue::Job;
 pub use coordination::watch::{Watch, WatchOptions};
 pub use execution::op::{Op, may_wait};
+#[doc(hidden)]
+pub use execution::starts::cancel_ephemeral_starts;
 pub use kv::scan::{Pair, Scan};
 pub use kv::transaction::Transaction;
 pub use kv::update::{Step, Update};

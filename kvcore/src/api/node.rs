@@ -13,6 +13,7 @@ use super::config::{input, location};
 use super::execution::callbacks::in_callback;
 use super::execution::op::Op;
 use super::execution::runtime::Runtime;
+use super::execution::starts;
 use super::process::fork;
 use super::process::system;
 use crate::node::{Current, Departure, Status, Supervisor};
@@ -108,8 +109,10 @@ impl Node {
         let handle = runtime.handle().clone();
         let limits = config.limits.clone();
         let mut supervisor = Supervisor::default();
-        let start = supervisor.start(config, system::seam());
+        let start = supervisor.start(config.clone(), system::seam());
+        let (start, tracked) = if drain { starts::track(&config, start) } else { (start, None) };
         Op::spawn_settled(&handle.clone(), start, move |started| {
+            let _tracked = tracked;
             let watching = supervisor.watch(|node, current, peer, departed| Inner {
                 id: node.id(),
                 current,
@@ -132,7 +135,11 @@ impl Node {
                     Ok(Node(Arc::new(inner)))
                 }
                 Err(error) => {
-                    drop(handle.block_on(handle.spawn(supervisor.close(drain))));
+                    drop(
+                        handle.block_on(
+                            handle.spawn(supervisor.close(drain.then_some(Duration::MAX))),
+                        ),
+                    );
                     // A process that ended in the middle of opening its files would crash: they belong to C++,
                     // which takes down what it needs for that first.
                     runtime.end(OPENING);
@@ -256,12 +263,12 @@ impl Node {
     /// Any shutdown error; the node is closed regardless. `WouldDeadlock` inside a callback or a task of an
     /// asynchronous runtime, which may not block: nothing is closed.
     pub fn close(&self) -> Result<()> {
-        self.0.close(true)
+        self.0.close(Some(Duration::MAX))
     }
 
-    /// Stops the node without a drain, for another process to take over its directory.
-    pub(super) fn stop(&self) -> Result<()> {
-        self.0.close(false)
+    /// Closes the node with a further limit on its drain, or without a drain.
+    pub(super) fn stop(&self, drain: Option<Duration>) -> Result<()> {
+        self.0.close(drain)
     }
 }
 
@@ -328,7 +335,7 @@ fn may_wait() -> bool {
 }
 
 impl Inner {
-    fn close(&self, drain: bool) -> Result<()> {
+    fn close(&self, drain: Option<Duration>) -> Result<()> {
         fork::check(self.generation)?;
         if !may_wait() {
             return Err(Error::new(
@@ -364,7 +371,7 @@ impl Drop for Inner {
             return;
         }
         if self.life.get_mut().running.is_some()
-            && let Err(error) = self.close(true)
+            && let Err(error) = self.close(Some(Duration::MAX))
         {
             tracing::warn!(%error, "node did not close cleanly");
         }

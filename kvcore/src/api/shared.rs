@@ -12,6 +12,7 @@ use super::client::Client;
 use super::config::options::ClientOptions;
 use super::execution::op::Op;
 use super::execution::runtime::Runtime;
+use super::execution::starts;
 use super::node::prepare;
 use super::participant::Participant;
 use super::process::system;
@@ -58,19 +59,17 @@ pub(super) fn open(mut options: NodeOptions, client: ClientOptions) -> Op<Client
     };
     let handle = runtime.handle().clone();
     let target = Target::SharedStore(Box::new(options.clone()));
-    Op::spawn_settled(
-        &handle,
-        Box::pin(connect(options, hosts)),
-        move |connected| match connected {
-            Ok((pool, router)) => {
-                Ok(Client::routed(pool, router, target, client, runtime, Some(participant)))
-            }
-            Err(error) => {
-                participant.stop();
-                Err(error)
-            }
-        },
-    )
+    let (connecting, tracked) = starts::track(&options, Box::pin(connect(options.clone(), hosts)));
+    Op::spawn_settled(&handle, connecting, move |connected| match connected {
+        Ok((pool, router)) => {
+            Ok(Client::routed(pool, router, target, client, runtime, Some(participant)))
+        }
+        Err(error) => {
+            participant.stop();
+            drop(tracked);
+            Err(error)
+        }
+    })
 }
 
 /// Connects to the host, and follows it from then on.

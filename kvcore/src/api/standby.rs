@@ -62,7 +62,7 @@ struct Standby {
     options: NodeOptions,
     publish: watch::Sender<Option<Result<SharedHost>>>,
     stopped: Receiver<()>,
-    /// Whether this is a process of the service whose last start, if any, did not fail.
+    /// Whether this is a process of the service that counts as a user. After a failed start it does only beside another.
     counted: bool,
     /// The note from before this participant's time.
     old_note: Option<Note>,
@@ -109,6 +109,9 @@ impl Standby {
             return Ok(());
         }
         if !acquired {
+            // Beside a host without settings, that would make it give way to a start that may fail again.
+            self.counted =
+                self.counted || (self.options.has_network_settings() && !self.users.is_unused());
             self.file.host().into_iter().for_each(|host| self.announce(host));
             return Ok(());
         }
@@ -124,8 +127,11 @@ impl Standby {
         let node = starting.wait()?;
         self.counted = self.options.has_network_settings();
         let hosted = self.host(&node);
-        let closed =
-            if hosted.is_ok() && self.closes_last() { self.drain(&node) } else { node.stop() };
+        let closed = if hosted.is_ok() && self.closes_last() {
+            self.drain(&node, Duration::MAX)
+        } else {
+            node.stop(None)
+        };
         if let Err(error) = closed {
             tracing::warn!(%error, "the node of the shared store did not close cleanly");
         }
@@ -165,7 +171,13 @@ impl Standby {
         self.users.exit();
         let began = Instant::now();
         while !self.users.is_unused() {
-            if !self.options.ephemeral || began.elapsed() >= LINGER {
+            if !self.options.ephemeral {
+                return false;
+            }
+            if began.elapsed() >= LINGER {
+                tracing::info!(
+                    "another process has the shared store open, and will drain it when it closes"
+                );
                 return false;
             }
             thread::sleep(POLL);
@@ -173,8 +185,8 @@ impl Standby {
         true
     }
 
-    fn drain(&self, node: &Node) -> Result<()> {
-        let closed = node.close();
+    fn drain(&self, node: &Node, limit: Duration) -> Result<()> {
+        let closed = node.stop(Some(limit));
         self.users.set_note(self.options.ephemeral.then_some(&Note::Drained));
         closed
     }
@@ -190,8 +202,9 @@ impl Standby {
                     break;
                 }
                 let mut options = self.options.clone();
-                (options.start_timeout, options.drain_timeout) = (left, Some(left));
-                return self.drain(&Node::start_with(options).wait()?);
+                options.start_timeout = left;
+                let node = Node::launch(options, false).wait()?;
+                return self.drain(&node, deadline.saturating_duration_since(Instant::now()));
             }
             if left.is_zero() {
                 break;
@@ -206,16 +219,23 @@ impl Standby {
     }
 
     /// During the open: why a participant with the same settings has just failed to start the node. Trying in turn would
-    /// outlast the timeouts of most.
+    /// outlast the timeouts of most. A participant without settings gets the error too, where it would otherwise create a
+    /// cluster in a directory that is to join one.
     fn failure_of_peer(&self) -> Option<Error> {
-        if self.publish.borrow().is_some() {
+        if matches!(*self.publish.borrow(), Some(Ok(_))) {
             return None;
         }
-        match self.users.note().filter(|note| Some(note) != self.old_note.as_ref())? {
-            Note::Failed { options, code, message, .. } if options == self.options_hash() => {
-                Some(Error::new(Kind::from_code(code)?, message))
-            }
-            _ => None,
+        let note = self.users.note();
+        let Some(Note::Failed { options, joins, code, message, .. }) = &note else { return None };
+        let same = self.publish.borrow().is_none()
+            && note != self.old_note
+            && *options == self.options_hash();
+        let would_create =
+            *joins && !self.options.has_network_settings() && !self.file.has_joined();
+        let error = Error::new(Kind::from_code(*code)?, message);
+        match would_create {
+            true => Some(Error::new(Kind::InvalidArgument, "the directory's service has failed to join its cluster; start it, or delete the directory").because(error)),
+            false => same.then_some(error),
         }
     }
 
@@ -232,6 +252,7 @@ impl Standby {
             self.users.set_note(Some(&Note::Failed {
                 attempt: system::seam().entropy.next_u64(),
                 options: self.options_hash(),
+                joins: !self.options.join.is_empty(),
                 code: error.kind().code(),
                 message: error.to_string(),
             }));

@@ -17,6 +17,8 @@ pub struct BackupAttempt {
     pub began_ms: u64,
     /// Whether its result is outstanding.
     pub running: bool,
+    /// Whether the attempt before it was interrupted.
+    pub repeated: bool,
     /// Why the last one that ended has failed, if it has.
     pub failure: Option<String>,
 }
@@ -26,8 +28,12 @@ impl State {
         if number != self.backup.number + 1 {
             return refused(Kind::Conflict, "another member has begun the backup");
         }
-        let failure = self.backup.failure.take();
-        self.backup = BackupAttempt { number, node, began_ms, running: true, failure };
+        let (repeated, mut failure) = (self.backup.running, self.backup.failure.take());
+        // One interruption is normal in a deploy.
+        if repeated && self.backup.repeated {
+            failure = Some("because its member stopped, as did that of the one before".into());
+        }
+        self.backup = BackupAttempt { number, node, began_ms, running: true, repeated, failure };
         self.advance();
         Decision::Done
     }
@@ -38,5 +44,23 @@ impl State {
             self.advance();
         }
         Decision::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_member_gets_each_backup_and_two_interruptions_are_a_failure() {
+        let mut state = State::default();
+        for (number, failed) in [(1, false), (2, false), (3, true)] {
+            assert_eq!(state.begin_backup(number, NodeId(1), 0), Decision::Done);
+            assert_ne!(state.begin_backup(number, NodeId(2), 0), Decision::Done);
+            state.end_backup(number - 1, None);
+            assert_eq!(state.backup.failure.is_some(), failed);
+        }
+        state.end_backup(3, None);
+        assert_eq!(state.backup.failure, None);
     }
 }

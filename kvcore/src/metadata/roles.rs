@@ -45,9 +45,16 @@ impl State {
         self.is_ephemeral(node) && self.members.get(&node).is_some_and(|member| member.leaving)
     }
 
-    /// Whether an ephemeral member that is leaving or dead still has replicas. Moves then run at full speed.
+    /// Whether an ephemeral member that is leaving or dead still has replicas, or groups of ephemeral members lack one.
+    /// Repairs then run at full speed, even if moves are paused.
     pub fn is_evacuating(&self) -> bool {
-        self.ephemeral.roles.keys().any(|node| !self.stays(*node) && self.holds(*node))
+        let lacking = || {
+            let wanted = self.replication_factor();
+            self.table.iter().any(|(partition, _)| self.sound(partition) < wanted)
+        };
+        let roles = &self.ephemeral.roles;
+        roles.keys().any(|node| !self.stays(*node) && self.holds(*node))
+            || (roles.values().any(|role| *role == Role::Storing) && lacking())
     }
 
     /// The members that are to hold replicas.

@@ -19,7 +19,7 @@ _MEMBER_URL = re.compile(
 _POLL_SECONDS = 0.01
 _RETRY_SECONDS = 1.0
 _SETUP_SECONDS = 1.0
-_EXIT_SECONDS = 5.0
+_EXIT_SECONDS = 1.0
 
 
 def is_member(location: object) -> bool:
@@ -76,7 +76,7 @@ class Starter:
                     self._connect()
                     return
                 except distkv.Error as error:
-                    if self._running() and str(error) != str(self._error):
+                    if self._running() and not self._exiting and str(error) != str(self._error):
                         # Only the text: error reports collect a traceback's variables, which may hold a token.
                         log.warning("cannot start the cluster member; retrying: %s", str(error))
                     self._error = error
@@ -87,6 +87,6 @@ class Starter:
             self._ended = True
 
     def _stop(self) -> None:
-        """Runs before the package's exit handler, which closes and drains only a node whose start has returned."""
+        """Runs before the package's exit handler, which closes the node, or cancels an ephemeral one's start."""
         self._exiting = True
         _wait_while(self._running, _EXIT_SECONDS)

@@ -3,7 +3,9 @@
 //! - `callbacks` runs the callbacks of users.
 //! - `runtime` starts and stops the threads.
 //! - `op` is the handle of one operation.
+//! - `starts` lets an exit handler cancel the starts of ephemeral nodes.
 
 pub(super) mod callbacks;
 pub(super) mod op;
 pub(super) mod runtime;
+pub(super) mod starts;

@@ -119,6 +119,14 @@ impl ClusterView {
         routable
     }
 
+    /// The members that an optional change may count on: they have a link and are not closing. A relay does not count,
+    /// because it is still offered for a moment after a member has stopped.
+    pub(crate) fn up(&self) -> BTreeSet<NodeId> {
+        let (mut up, vitals) = (self.reachable(), self.vitals.lock());
+        up.retain(|node| !vitals.get(node).is_some_and(|it| it.closing));
+        up
+    }
+
     /// The reachable members that run replicas or hold none, and this node. A node that cannot open its storage is
     /// reachable too, but does not serve.
     pub(crate) fn serving(&self) -> BTreeSet<NodeId> {

@@ -45,10 +45,11 @@ pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
         let state = cluster.state();
         let (last, node) = (&state.backup, cluster.node);
         // Just after the start, an unavailable partition is no reason to report a failure.
+        let serves = handlers.is_ready() || cluster.presence.started.elapsed() > RETRY;
+        // The others wait for a member that has restarted during its backup.
         let able = state.level >= level::DEPLOYS
-            && state.stays(node)
-            && (handlers.is_ready()
-                || handlers.can_serve() && cluster.presence.started.elapsed() > RETRY)
+            && serves
+            && (state.stays(node) || last.running && last.node == node)
             && !cluster.presence.closing.load(Ordering::Relaxed);
         let newer = std::mem::replace(&mut seen, last.number) != last.number;
         if !able || newer || !is_due(cluster, last, schedule.interval).await {

@@ -166,8 +166,9 @@ impl Seeker<'_> {
             .because(cause.again()));
         }
         let nodes = self.nodes(contacts);
+        // An older version reports 0.
         let agreed = contacts.iter().all(|it| !it.shares_name)
-            || answers(contacts).all(|other| other.discovered == hash(&nodes));
+            || answers(contacts).all(|other| [0, hash(&nodes)].contains(&other.discovered));
         match config.bootstrap_expect {
             Some(expected) if nodes.len() >= expected.into() && agreed => Ok(()),
             Some(expected) if config.join.iter().any(|entry| is_dns_name(entry)) => Err(Error::new(

@@ -21,7 +21,7 @@ pub(super) struct Contact {
     /// Where to dial it.
     pub(super) address: String,
     pub(super) probe: Result<Probed>,
-    /// Whether it was found through a name of several nodes.
+    /// Whether it was found through a name that may stand for several nodes.
     pub(super) shares_name: bool,
 }
 
@@ -74,11 +74,11 @@ async fn probe_entry(
     let all = &listed | known;
     let probes = join_all(all.iter().map(|ip| pool.probe_at(entry, *ip))).await;
     *known = all.iter().zip(&probes).filter(|(_, it)| it.is_ok()).map(|(ip, _)| *ip).collect();
-    let shares_name = !probes.iter().flatten().map(|it| it.node).all_equal();
+    let shares_name = !lists_all || !probes.iter().flatten().map(|it| it.node).all_equal();
     // Nodes usually listen on one address family, and their name may have both.
     let must_answer = |ip: &IpAddr| {
         let family_in_use = known.iter().any(|other| other.is_ipv4() == ip.is_ipv4());
-        listed.contains(ip) && (known.is_empty() || family_in_use && (shares_name || !lists_all))
+        listed.contains(ip) && (known.is_empty() || family_in_use && shares_name)
     };
     let counted = all.iter().zip(probes).filter(|(ip, probe)| probe.is_ok() || must_answer(ip));
     let contacts = counted.map(|(_, probe)| {

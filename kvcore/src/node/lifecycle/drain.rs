@@ -6,13 +6,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytesize::ByteSize;
 use itertools::Itertools;
 use tokio::time::Instant;
 
 use crate::metadata::Change;
 use crate::node::context::{ClusterView, Core};
-use crate::node::health::report;
 use crate::raft::blocking;
 use crate::types::os::warn_of_usage;
 
@@ -22,8 +20,8 @@ const DECIDE: Duration = Duration::from_secs(1);
 /// How long a node with nothing left to move waits to be removed, and the last member for the others to disconnect.
 const REMOVAL: Duration = Duration::from_secs(3);
 
-/// Returns when the node may stop, or after the drain timeout.
-pub(super) async fn run(core: &Core) {
+/// Returns when the node may stop, or after the drain timeout or `limit`.
+pub(super) async fn run(core: &Core, limit: Duration) {
     let (cluster, began) = (&core.cluster, Instant::now());
     cluster.presence.closing.store(true, Ordering::Relaxed);
     let mut departed = core.departed.subscribe();
@@ -31,7 +29,7 @@ pub(super) async fn run(core: &Core) {
         biased;
         _ = departed.wait_for(Option::is_some) => None,
         () = leave(cluster) => Some(true),
-        () = tokio::time::sleep(core.options.drain_limit()) => Some(false),
+        () = tokio::time::sleep(core.options.drain_limit().min(limit)) => Some(false),
     };
     let cause = match last.filter(|_| is_needed(cluster)) {
         None => return tracing::info!(ms = began.elapsed().as_millis(), "the drain has ended"),
@@ -48,9 +46,8 @@ pub(super) async fn run(core: &Core) {
         None => "They are in memory, and end with it".into(),
     };
     let message = format!(
-        "{cause}. It holds partitions [{}] ({}){}. {remedy}",
+        "{cause}. It holds partitions [{}]{}. {remedy}",
         held.join(", "),
-        ByteSize(report::own(cluster, &core.host, &core.disk).bytes),
         if cluster.metadata.group().votes() { " and a metadata vote" } else { "" },
     );
     let warned = blocking(move || {

@@ -142,18 +142,27 @@ impl Readiness {
         let pongs = cluster.survey(message::Ping::default()).await;
         up.retain(|node| match pongs.get(node) {
             Some(pong) => !pong.closing,
-            None => *node == cluster.node || cluster.pool.node(*node).is_relayed(),
+            None => {
+                *node == cluster.node
+                    || (cluster.pool.node(*node).is_relayed()
+                        && pongs.values().all(|it| !it.unlinked.contains(&node.0)))
+            }
         });
         !self.can_repair(&up)
     }
 
-    /// Whether a group that has a quorum, and no vote on this node, lacks a replica or has one that is down or draining.
+    /// Whether a group with a quorum lacks a replica or has one that is down or draining, and a member could take it.
     fn can_repair(&self, up: &BTreeSet<NodeId>) -> bool {
         let (cluster, state, routable) =
             (&self.cluster, self.cluster.state(), self.cluster.routable());
         let sound = |node: NodeId| {
             up.contains(&node) && state.members.contains_key(&node) && !state.is_draining(node)
         };
+        let roomy = cluster.roomy();
+        let takers = Vec::from_iter(state.members.values().filter(|it| {
+            it.node == cluster.node
+                || (it.stays() && up.contains(&it.node) && roomy.contains(&it.node))
+        }));
         let wanted = state.replication_factor();
         let partitions = state.table.iter().any(|(id, placed)| {
             let impaired = placed.replicas.len() < wanted
@@ -161,13 +170,14 @@ impl Readiness {
             // Just after the start, the links to a quorum may still be opening.
             let has_quorum =
                 || decides(&state, id, &routable) || cluster.presence.started.elapsed() < GRACE;
-            impaired && placed.replica_on(cluster.node).is_none() && has_quorum()
+            impaired && takers.iter().any(|it| placed.replica_on(it.node).is_none()) && has_quorum()
         });
-        let (metadata, voting) =
-            (cluster.metadata.group(), cluster.metadata.group().voters().voters);
+        let voting = cluster.metadata.group().voters().voters;
         let voters =
             state.members.values().filter(|it| voting.contains(&it.metadata) && sound(it.node));
-        partitions || (!metadata.votes() && voters.count() < voting.len())
+        partitions
+            || (takers.iter().any(|it| !voting.contains(&it.metadata))
+                && voters.count() < voting.len())
     }
 
     async fn has_share(&self) -> Result<bool> {

@@ -77,8 +77,9 @@ impl Node {
         config.validate()?;
         let mut config = blocking(move || with_recorded_settings(config)).await?;
         let deadline = Instant::now() + config.start_timeout;
+        let mut rebuilt = false;
         loop {
-            let ground = Ground::lay(config.clone(), seam.clone()).await?;
+            let ground = Ground::lay(config.clone(), seam.clone(), rebuilt).await?;
             let (pool, handlers, directory) =
                 (ground.pool.clone(), ground.handlers.0.clone(), ground.directory.clone());
             let (member, mut start_over) = (ground.member(), None);
@@ -94,6 +95,7 @@ impl Node {
                 _ => return Err(error),
             };
             config = rebuild.replace(directory, config, &seam, deadline).await?;
+            rebuilt = true;
         }
     }
 
@@ -111,8 +113,8 @@ impl Node {
 }
 
 impl Ground {
-    /// Takes hold of the directory and the port.
-    async fn lay(mut config: NodeOptions, seam: Seam) -> Result<Ground> {
+    /// Takes hold of the directory and the port. `rebuilt` is whether its identity has just joined.
+    async fn lay(mut config: NodeOptions, seam: Seam, rebuilt: bool) -> Result<Ground> {
         // What is under way is memory as well.
         let share = usize::try_from(config.storage.memory_limit / 4).unwrap_or(usize::MAX);
         config.limits.inflight_bytes = config.limits.inflight_bytes.min(share.max(LEAST_IN_FLIGHT));
@@ -124,8 +126,7 @@ impl Ground {
             None => None,
         };
         let known = identity.is_some();
-        let joining =
-            identity.as_ref().is_some_and(|it| it.place.is_none()) && config.former.is_none();
+        let joining = identity.as_ref().is_some_and(|it| it.place.is_none()) && !rebuilt;
         if joining && directory.as_ref().is_some_and(|it| it.path().join(PEERS).exists()) {
             // A rebuild was interrupted. A directory that knew a cluster never creates one.
             (config.bootstrap, config.bootstrap_expect) = (false, None);

@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use super::running::{Node, local_caller};
 use super::{drain, rebuild};
 use crate::metadata::Change;
+use crate::node::admin::access;
 use crate::node::context::{ClusterView, Departed, Departure};
 use crate::node::service::dispatch::Handlers;
 use crate::rpc::message::request;
@@ -31,6 +32,8 @@ type Slot = Arc<Mutex<Option<Node>>>;
 pub(crate) struct Supervisor {
     node: Slot,
     task: JoinSet<()>,
+    /// Held while the task stops a node, which must not be interrupted.
+    stopping: Arc<Mutex<()>>,
 }
 
 /// The id and the handlers of the node's latest start.
@@ -71,42 +74,46 @@ impl Supervisor {
             return Ok(describe(node, current, node.peer(), node.departed()));
         }
         let (departed, receiver) = watch::channel(None);
-        let draining = node.core.cluster.state().is_draining(node.id());
-        self.task.spawn(Box::pin(supervise(
-            self.node.clone(),
-            current.clone(),
-            departed,
-            draining,
-        )));
+        let task = supervise(self.node.clone(), self.stopping.clone(), current.clone(), departed);
+        self.task.spawn(Box::pin(task));
         let peer = Peer::local(current.clone(), local_caller(&node.core));
         Ok(describe(node, current, peer, receiver))
     }
 
-    /// Stops the node. With `drain`, an ephemeral one first moves its replicas away.
+    /// Stops the node. With `drain`, an ephemeral one first moves its replicas away, for at most that long.
     ///
     /// # Errors
     /// As [`Node::stop`].
-    pub(crate) async fn close(mut self, drain: bool) -> Result<()> {
+    pub(crate) async fn close(mut self, drain: Option<Duration>) -> Result<()> {
+        let _stopping = self.stopping.lock().await;
         self.task.shutdown().await;
         let Some(node) = self.node.lock().await.take() else { return Ok(()) };
         // Without tasks it has not begun to serve.
-        if drain && node.core.options.ephemeral && !node.tasks.is_empty() {
+        if let Some(limit) = drain
+            && node.core.options.ephemeral
+            && !node.tasks.is_empty()
+        {
             node.handlers.0.set_ready(false, false);
-            Box::pin(drain::run(&node.core)).await;
+            Box::pin(drain::run(&node.core, limit)).await;
         }
         Box::pin(node.stop()).await
     }
 }
 
-/// Restarts the node after each removal that nobody asked for. `draining` is whether its last run ended in a drain.
-async fn supervise(slot: Slot, current: Arc<Current>, departed: Departed, mut draining: bool) {
+/// Restarts the node after each removal that nobody asked for.
+async fn supervise(
+    slot: Slot,
+    stopping: Arc<Mutex<()>>,
+    current: Arc<Current>,
+    departed: Departed,
+) {
     let mut slot = slot.lock().await;
     while let Some(node) = &*slot {
         let (cluster, mut ended, mut asked) = (&node.core.cluster, node.departed(), false);
         *current.0.write() = (node.id(), node.handlers.0.clone());
         tokio::select! {
             biased;
-            () = follow_leave(cluster, std::mem::take(&mut draining), &mut asked) => {}
+            () = follow_leave(cluster, &mut asked) => {}
             _ = ended.wait_for(Option::is_some) => {}
         }
         let departure = ended.borrow().clone();
@@ -122,11 +129,13 @@ async fn supervise(slot: Slot, current: Arc<Current>, departed: Departed, mut dr
         options.former = Some((cluster.id, rebuild::peers(cluster)));
         options.listen = node.listen.to_string();
         options.http_listen = node.http.map(|address| address.to_string());
+        let uninterrupted = stopping.lock().await;
         if let Some(node) = slot.take()
             && let Err(error) = node.stop().await
         {
             tracing::warn!(%error, "the removed node did not stop cleanly");
         }
+        drop(uninterrupted);
         while let Err(error) = Node::start_in(&mut slot, options.clone(), seam.clone()).await {
             tracing::error!(%error, "cannot join the cluster again; will retry");
             tokio::time::sleep(RETRY).await;
@@ -135,10 +144,15 @@ async fn supervise(slot: Slot, current: Arc<Current>, departed: Departed, mut dr
 }
 
 /// Cancels the leave of an unfinished drain, then tracks in `asked` whether a leave has been requested since.
-async fn follow_leave(cluster: &ClusterView, draining: bool, asked: &mut bool) {
+async fn follow_leave(cluster: &ClusterView, asked: &mut bool) {
     let (node, mut watch) = (cluster.node, cluster.metadata.watch());
-    while draining && cluster.state().is_draining(node) {
-        if let Err(error) = cluster.decide(&Change::CancelLeave { node }, RETRY).await {
+    // The last run may have ended before it learned that its leave was committed.
+    while !cluster.presence.first_start
+        && (access::sync(cluster).await.is_err() || cluster.state().is_draining(node))
+    {
+        if cluster.state().is_draining(node)
+            && let Err(error) = cluster.decide(&Change::CancelLeave { node }, RETRY).await
+        {
             tracing::debug!(%error, "cannot cancel the leave yet");
         }
         tokio::time::sleep(RETRY / 10).await;

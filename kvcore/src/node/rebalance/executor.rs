@@ -225,7 +225,7 @@ fn check_majority(replica: &Replica, voting: &BTreeSet<ReplicaId>) -> Result<()>
 
 /// Holds back a balancing move that is not bound yet while another replica is unreachable.
 fn check_repaired(cluster: &ClusterView, partition: PartitionId, step: Move) -> Result<()> {
-    let (state, up) = (cluster.state(), cluster.routable());
+    let (state, up) = (cluster.state(), cluster.up());
     if !step.lost
         && !state.bound.contains_key(&partition)
         && is_balancing(&state, step.remove.map(|replica| replica.node), &up)

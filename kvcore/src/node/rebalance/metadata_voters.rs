@@ -122,7 +122,7 @@ pub(crate) async fn tend(cluster: &ClusterView, probation: &BTreeSet<NodeId>) ->
             return group.add_learner(member.metadata, member.node).await;
         }
     }
-    let mut voters = wanted(&state, &now.voters, &cluster.routable(), probation);
+    let mut voters = wanted(&state, &now.voters, &cluster.up(), probation);
     // A spare is about to be promoted, or a new member to connect.
     let premature =
         !now.joint && voters.len() < now.voters.len().min(state.replication_factor()).min(3);

@@ -143,7 +143,8 @@ fn many_do_not_die_at_once() {
 fn balancing_keeps_members_on_probation_a_minority_but_a_repair_does_not_wait() {
     let mut state = settled(3, 1);
     let (up, new) = ((1..=4).map(NodeId).collect(), BTreeSet::from([3, 4].map(NodeId)));
-    let from = |node| Step { partition: PartitionId(0), add: Some(NodeId(4)), remove: Some(NodeId(node)) };
+    let from =
+        |node| Step { partition: PartitionId(0), add: Some(NodeId(4)), remove: Some(NodeId(node)) };
     assert!(endangers_quorum(&state, &from(1), &up, &new));
     assert!(!endangers_quorum(&state, &from(3), &up, &new));
     member(&mut state, 1).leaving = true;

@@ -283,12 +283,14 @@ impl Rebalancer {
         let down = self.silent.iter().filter(|(_, since)| since.elapsed() >= CONNECT);
         rooms.extend(down.map(|(node, _)| (*node, FULL)));
         let (up, probation) =
-            (cluster.routable(), on_probation(state, &report::vitals(cluster, host, disk)));
+            (cluster.up(), on_probation(state, &report::vitals(cluster, host, disk)));
         let mut berths = Berths::new(state, &reachable, &rooms, sizes);
         let mut begun: BTreeSet<PartitionId> = state.moves.keys().copied().collect();
         // Missing replicas first, then unreachable ones.
-        for step in
-            proposal.steps.iter().sorted_by_key(|it| it.remove.map(|node| up.contains(&node)))
+        for step in proposal
+            .steps
+            .iter()
+            .sorted_by_key(|it| it.remove.map(|node| reachable.contains(&node)))
         {
             // If the planned target is unreachable, the replica goes to one that is not, or waits.
             let with_target = || reachable.iter().copied().chain(step.add).collect();

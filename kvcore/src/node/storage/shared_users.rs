@@ -25,8 +25,8 @@ const PAUSE: Duration = Duration::from_millis(2);
 pub(crate) enum Note {
     /// It was drained, as far as that was possible.
     Drained,
-    /// Its start failed. `attempt` is random, and `options` is a hash of the settings.
-    Failed { attempt: u64, options: u64, code: u32, message: String },
+    /// Its start failed. `attempt` is random, `options` is a hash of the settings, and `joins` whether they have `join`.
+    Failed { attempt: u64, options: u64, joins: bool, code: u32, message: String },
 }
 
 /// One participant's handle on the file.

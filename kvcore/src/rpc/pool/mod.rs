@@ -107,10 +107,10 @@ impl Pool {
     ) -> Pool {
         let pool = Pool(Arc::new_cyclic(|this| Inner {
             this: Weak::clone(this),
+            discovered: AtomicU64::new(identity.node.map_or(0, |node| node.0)),
             identity: Mutex::new(identity),
             incarnations: Incarnations::default(),
             bootstrapping: AtomicBool::new(false),
-            discovered: AtomicU64::new(0),
             warned: Mutex::default(),
             handler: Mutex::new(handler),
             seam,

@@ -42,7 +42,7 @@ struct Files {
     ca: PathBuf,
     /// The certificate and its key.
     own: Option<(PathBuf, PathBuf)>,
-    /// For a node: the name that its own certificate must have.
+    /// A node's advertised host.
     host: Option<ServerName<'static>>,
     server_name: Option<ServerName<'static>>,
     crl: OptionalFile,
@@ -139,6 +139,11 @@ impl Certificates {
         self.files.server_name.clone().map_or_else(|| server_name(address), Ok)
     }
 
+    /// Whether a peer may have a certificate for its host in place of that name, as between nodes.
+    pub(super) fn also_accepts_host(&self) -> bool {
+        self.files.host.is_some() && self.files.server_name.is_some()
+    }
+
     /// Returns when a peer's chain is no longer valid for this principal.
     pub(super) async fn invalidated(&self, chain: &[CertificateDer<'_>], principal: &Principal) {
         let mut changes = self.current.subscribe();
@@ -216,7 +221,6 @@ impl Files {
             let message = "tls_server_name must be a DNS name or an IP address, without a port";
             Error::new(Kind::InvalidArgument, message)
         })?;
-        let host = host.map(|host| server_name.clone().unwrap_or(host));
         Ok(Files { ca, own, host, server_name, crl, identities })
     }
 
@@ -268,7 +272,11 @@ impl Files {
                 let key = PrivateKeyDer::from_pem_slice(&separated(key_pem)).map_err(|_| invalid(key_file, "the file holds no unencrypted PEM private key; convert it with `openssl pkey`"))?;
                 const BAD_PAIR: &str = "the certificate must be X.509 v3 and match its key (RSA of 2048 bits or more, P-256, P-384 or Ed25519)";
                 if let Some((host, (leaf, rest))) = self.host.as_ref().zip(chain.split_first()) {
-                    servers.verify_server_cert(leaf, rest, host, &[], UnixTime::now()).map_err(bad(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host; see `distkv certs node`"))?;
+                    let verify =
+                        |name| servers.verify_server_cert(leaf, rest, name, &[], UnixTime::now());
+                    let verified = verify(host)
+                        .or_else(|error| self.server_name.as_ref().map_or(Err(error), verify));
+                    verified.map_err(bad(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host or tls_server_name; see `distkv certs node`"))?;
                     if verifier
                         .identify(&chain)
                         .map_err(bad(cert_file, "peers would refuse this node"))?

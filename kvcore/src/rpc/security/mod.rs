@@ -103,7 +103,13 @@ impl Security {
     ) -> Result<(Box<dyn Stream>, Remote)> {
         if let Some(tls) = &self.tls {
             let connector = TlsConnector::from(tls.current().client.clone());
-            let error = match connector.connect(tls.server_name(address)?, connect().await?).await {
+            let mut connected =
+                connector.connect(tls.server_name(address)?, connect().await?).await;
+            if connected.is_err() && tls.also_accepts_host() {
+                connected =
+                    connector.connect(server_name(address)?, connect().await?).await.or(connected);
+            }
+            let error = match connected {
                 Ok(stream) => {
                     let remote = Remote::of(tls, stream.get_ref().1);
                     if remote.principal(None)? != Principal::Node {

@@ -733,6 +733,7 @@ public class Client internal constructor(
         ): Client {
             val options = ClientOptions(timeout.milliseconds(), settings)
             LogForwarder.start()
+            if ("ephemeral=" in endpoints) Running.installHook()
             val handle = acquired { ClientHandle.connect(endpoints, options, it) }
             val overriding = handle.defaultTimeoutMs().takeIf { it != timeout.milliseconds() }
             val client = Client(handle, overriding?.milliseconds ?: timeout)
@@ -751,6 +752,7 @@ public class Client internal constructor(
         /** The same with node options by name. Unless `listen` is set, the node serves only this OS user. */
         public suspend fun open(dataDir: String, settings: Map<String, String>): Client {
             LogForwarder.start()
+            Running.installHook()
             return Client(acquired { ClientHandle.open(dataDir, settings, it) }).also(Running::add)
         }
     }

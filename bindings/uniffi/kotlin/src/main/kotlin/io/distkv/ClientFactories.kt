@@ -21,6 +21,7 @@ public abstract class ClientFactories internal constructor() {
      */
     public suspend fun openShared(dataDir: String, settings: Map<String, String> = emptyMap()): Client {
         LogForwarder.start()
+        Running.installHook()
         return Client(acquired { ClientHandle.openShared(dataDir, settings, it) }).also(Running::add)
     }
 }

@@ -141,6 +141,7 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 settings = settings,
             )
             LogForwarder.start()
+            Running.installHook()
             return Node(acquired { NodeHandle.start(options, it) }).also(Running::add)
         }
 

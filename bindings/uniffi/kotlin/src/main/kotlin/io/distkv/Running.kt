@@ -15,6 +15,9 @@ internal object Running {
         Runtime.getRuntime().addShutdownHook(Thread(::closeAll, "distkv-shutdown"))
     }
 
+    /** Initializes this object. Called before a start, because an ephemeral node may need a drain before that returns. */
+    fun installHook() = Unit
+
     fun add(node: AutoCloseable) {
         all.add(node)
     }
@@ -24,6 +27,7 @@ internal object Running {
     }
 
     private fun closeAll() {
+        runCatching { io.distkv.ffi.cancelEphemeralStarts() }
         val left = synchronized(all) { all.toList() }
         for (node in left) {
             // Whoever cares how closing went has closed before.
