@@ -252,6 +252,7 @@ test-injected: setup
 	$(SIM) --seeds 8 --mixed-timeouts
 	$(SIM) --seeds 24 --deploys
 	$(SIM) --seeds 200 --deploys --plant BalanceBeforeRepair
+	$(SIM) --seeds 200 --deploys --plant NoProbation
 	$(SIM) --seeds 200 --plant SkippedSync
 	$(SIM) --seeds 200 --plant ForgottenVote
 	$(SIM) --seeds 200 --plant EndlessLease

@@ -102,6 +102,11 @@ spec:
             - {name: web, containerPort: 8000}
             - {name: grpc, containerPort: 7400}
             - {name: http, containerPort: 7480}
+          startupProbe:
+            # /servez may pass while the application is still loading.
+            httpGet: {path: /started, port: web}
+            periodSeconds: 2
+            failureThreshold: 60
           livenessProbe:
             # Not /livez: its port closes while the node changes workers, and between attempts to start.
             tcpSocket: {port: web}

@@ -19,7 +19,16 @@ import atexit
 import importlib
 from types import ModuleType
 
-from . import _client_mapping, _deferred, _gevent, _logs, _native, _records, _settings  # noqa: F401 (used by the extension module)
+from . import (  # noqa: F401 (used by the extension module)
+    _client_mapping,
+    _deferred,
+    _gevent,
+    _logs,
+    _native,
+    _records,
+    _settings,
+    _sigterm,
+)
 from ._by_key import ByKey
 from ._coordination import Fence, Ttl
 from ._entry import Entry

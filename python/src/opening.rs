@@ -13,7 +13,7 @@ use crate::convert;
 use crate::errors::{guard, raise};
 use crate::logs;
 use crate::node::Node;
-use crate::settings::{client_settings, node_config, store_config};
+use crate::settings::{client_settings, node_config, prepare_location, store_config};
 use crate::wait::wait;
 
 /// Connects to a cluster through any of its members; the client finds the others itself.
@@ -38,6 +38,7 @@ pub fn connect(
 ) -> PyResult<Client> {
     guard(py, || {
         let settings = client_settings(py, timeout, settings)?;
+        prepare_location(py, &endpoints)?;
         let _source = logs::start(py)?;
         let client = wait(py, || settings.connect(&endpoints))?;
         Ok(Client::new(Connection::remote(client)))
@@ -105,6 +106,7 @@ impl Awaited {
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let settings = client_settings(py, timeout, settings)?;
+            prepare_location(py, &endpoints)?;
             let source = logs::start(py)?;
             let start = || settings.connect(&endpoints);
             self.0.begin(py, start, move |py, client| {

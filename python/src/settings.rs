@@ -41,7 +41,7 @@ pub fn node_config(
 ) -> PyResult<NodeOptions> {
     let mut settings = parse(py, "Node", SettingScope::Node, keywords)?;
     raise(py, settings.set_some("data_dir", data_dir.map(|dir| dir.0)))?;
-    raise(py, settings.node_config())
+    drained_on_sigterm(py, raise(py, settings.node_config())?)
 }
 
 /// Builds the configuration for `open`, which serves only this OS user unless `listen` is given.
@@ -55,7 +55,25 @@ pub fn store_config(
 ) -> PyResult<NodeOptions> {
     let mut settings = parse(py, "open", SettingScope::Node, keywords)?;
     raise(py, settings.set("data_dir", path.0))?;
-    raise(py, settings.store_config())
+    drained_on_sigterm(py, raise(py, settings.store_config())?)
+}
+
+fn drained_on_sigterm(py: Python<'_>, options: NodeOptions) -> PyResult<NodeOptions> {
+    if options.ephemeral {
+        py.import("distkv._sigterm")?.call_method0("drain_first")?;
+    }
+    Ok(options)
+}
+
+/// Has SIGTERM drain the node of a location, if that is ephemeral.
+///
+/// # Errors
+/// Those of the `signal` module.
+pub fn prepare_location(py: Python<'_>, location: &str) -> PyResult<()> {
+    if location.contains("ephemeral=true") {
+        py.import("distkv._sigterm")?.call_method0("drain_first")?;
+    }
+    Ok(())
 }
 
 /// Builds a client's settings.

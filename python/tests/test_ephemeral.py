@@ -112,3 +112,19 @@ with distkv.connect({service.address(0)!r}) as db:
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
     until(lambda: replicas(db) == [4])
     assert is_whole(db)
+
+
+@pytest.mark.parametrize("opening", ["distkv.connect(url)", "Cache(url); db.get('key')"])
+def test_sigterm_drains_a_program_that_does_not_handle_it(service, opening):
+    db = service.node(0, join=[], bootstrap_expect=None, ephemeral=True).client()
+    db.put_many(DATA, timeout=30)
+    program = f"""
+import distkv, signal
+from distkv.contrib.cachelib import Cache
+url = "distkv://{service.dir(1)}?ephemeral=true&join={service.address(0)}"
+db = {opening}
+signal.raise_signal(signal.SIGTERM)
+"""
+    assert subprocess.run([sys.executable, "-c", program], check=False, timeout=60).returncode == -signal.SIGTERM
+    until(lambda: replicas(db) == [4])
+    assert is_whole(db)

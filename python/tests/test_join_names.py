@@ -52,3 +52,12 @@ def test_nodes_that_the_name_does_not_list_yet_create_no_cluster(service):
     service.publish([0])
     nodes = [service.serve(n, "--join", service.name, "--bootstrap-expect=2", "--start-timeout=3") for n in range(3)]
     assert [node.stdout.readline() for node in nodes] == [""] * 3
+
+
+def test_health_reports_a_second_cluster_behind_the_name(service):
+    for n in range(2):
+        service.publish([n], f"records {n}")
+        cluster_of(service.serve(n, "--join", service.name, "--bootstrap-expect=1", records=f"records {n}"))
+    service.publish(range(2), "records 0")
+    with distkv.connect(service.address(0)) as db:
+        until(lambda: any("another cluster" in problem for problem in db.health().problems))

@@ -17,7 +17,7 @@ use super::participant::Participant;
 use super::process::system;
 use crate::node::{Note, SharedFile, SharedHost, SharedUsers, with_recorded_settings};
 use crate::types::config::NodeOptions;
-use crate::types::os::warn_of_usage;
+use crate::types::os::warn_of_data_at_risk;
 use crate::types::{Error, Kind, Result};
 
 /// How often a participant checks for a free lock or a new host.
@@ -91,7 +91,7 @@ impl Standby {
             }
         }
         if let Err(error) = self.drain_if_last() {
-            warn_of_usage(&format!(
+            warn_of_data_at_risk(&format!(
                 "the ephemeral node of the shared store was not drained: {error}"
             ));
         }

@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use crate::types::{ClusterId, Result};
+use crate::types::{ClusterId, Error, Kind, Result};
 
 /// The end of the year 9999, the last that can be formatted.
 const LATEST_MS: u64 = 253_402_300_799_000;
@@ -17,7 +17,10 @@ pub(crate) fn prepare(
     number: u64,
     time_ms: u64,
 ) -> Result<PathBuf> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| {
+        Error::new(Kind::InvalidArgument, "backup_dir is no directory, and cannot be created")
+            .because(error)
+    })?;
     // Those of members that were killed could otherwise fill the disk.
     for (_, path) in list(dir, cluster, ".backup.part")?.into_iter().filter(|it| it.0 < number) {
         fs::remove_file(path)?;

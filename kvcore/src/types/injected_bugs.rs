@@ -59,8 +59,10 @@ pub enum Bug {
     IgnoredZones,
     /// A node gets its leaderships back at once, however often it has failed.
     NoLeaderBackoff,
-    /// Balancing moves ignore unreachable replicas and new members.
+    /// Balancing moves ignore unreachable replicas.
     BalanceBeforeRepair,
+    /// Members that have only just started may become the majority of a group.
+    NoProbation,
 }
 
 /// Whether that bug is planted.

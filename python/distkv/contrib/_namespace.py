@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 import distkv
+from distkv import _sigterm
 
 from ._member import Starter, is_member
 
@@ -55,6 +56,7 @@ class Namespace:
         starter = Starter(self._connect)
         if _starters.setdefault((os.getpid(), self._identity), starter) is not starter:
             return False
+        _sigterm.drain_first_at(self._location)  # the starter's thread cannot
         starter.start()
         return True
 

@@ -26,10 +26,11 @@ const GRACE: Duration = Duration::from_secs(30);
 type Outcome = Result<(), String>;
 type Event = (&'static str, fn(&mut Service) -> Outcome);
 
-const FOR_ALL: [Event; 4] = [
+const FOR_ALL: [Event; 5] = [
     ("rolling deploy", Service::rolling),
     ("killed instance", Service::kill_one),
     ("short-lived instances", Service::short_lived),
+    ("crash loop of a replacement", Service::crash_loop),
     ("restart in place", Service::restart),
 ];
 const FOR_EPHEMERAL: [Event; 4] = [
@@ -211,12 +212,20 @@ impl Service {
     fn short_lived(&mut self) -> Outcome {
         for _ in 0..3 {
             let count = self.random.random_range(1..=3);
+            let healthy = self.running.len();
             self.add(count);
             self.pause();
             self.pause();
-            self.running.drain(3..).for_each(|mut seat| seat.wipe());
+            self.running.drain(healthy..).for_each(|mut seat| seat.wipe());
             self.pause();
         }
+        Ok(())
+    }
+
+    fn crash_loop(&mut self) -> Outcome {
+        self.running.remove(self.random.random_range(0..3)).wipe();
+        self.short_lived()?;
+        self.add(1);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! Both ask all members afresh. A replica counts only if its own node reports it as up to date.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytesize::ByteSize;
@@ -122,6 +123,7 @@ pub(crate) async fn check(
             bytes: report::own(cluster, host, disk).bytes,
             drain_bytes: cluster.presence.drain_bytes,
             backs_up: cluster.presence.backs_up,
+            sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
             ..message::Pong::default()
         },
     );
@@ -174,6 +176,9 @@ pub(crate) async fn check(
             Some(_) => continue,
         };
         problems.push(format!("node {} at {} {problem}", member.node, member.address));
+    }
+    if pongs.values().any(|pong| pong.sees_other_cluster) {
+        problems.push("a name in join also leads to another cluster; stop the nodes of one, or correct the name".into());
     }
     if pongs.values().any(|pong| pong.backs_up) {
         let allowed = level::require(state.level, level::DEPLOYS, "backup_dir");

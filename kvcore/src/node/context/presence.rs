@@ -17,6 +17,7 @@ pub(crate) struct Presence {
     pub(crate) closing: AtomicBool,
     pub(crate) drain_bytes: Option<u64>,
     pub(crate) backs_up: bool,
+    pub(crate) sees_other_cluster: AtomicBool,
 }
 
 impl Presence {
@@ -28,6 +29,7 @@ impl Presence {
             newcomer: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             drain_bytes: options.ephemeral.then_some(drain_bytes),
+            sees_other_cluster: AtomicBool::new(false),
             backs_up: options.backup.dir.is_some(),
         }
     }

@@ -197,7 +197,7 @@ impl Seeker<'_> {
         {
             return Err(Error::new(
                 Kind::WrongCluster,
-                "the addresses to join belong to different clusters; list those of one",
+                "the addresses to join belong to different clusters; list those of one, or stop the nodes of the other",
             )
             .with("address", one)
             .with("other", other));

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
 use itertools::Itertools;
+use tokio::time::Instant;
 
 use crate::node::context::ClusterView;
 use crate::rpc::{Pool, Probed};
@@ -15,6 +17,8 @@ use crate::types::config::{NodeOptions, is_dns_name};
 /// The pause between two searches for missing members doubles from the first to the second.
 const SHORTEST: Duration = Duration::from_millis(500);
 const LONGEST: Duration = Duration::from_secs(8);
+/// While no member is missing, a name is checked after this long for each member, so the load on a node stays the same.
+const CHECK: Duration = Duration::from_secs(3);
 
 /// The result of probing one address.
 pub(super) struct Contact {
@@ -89,19 +93,36 @@ async fn probe_entry(
     contacts.collect()
 }
 
-/// Dials the nodes of this cluster that `join` leads to, while members are missing. Runs until it is dropped.
+/// Dials the nodes of this cluster that `join` leads to, while members are missing, and reports another cluster behind
+/// the same name. Runs until it is dropped.
 pub(super) async fn run(cluster: &ClusterView, options: &NodeOptions) {
     let named = options.join.iter().any(|entry| is_dns_name(entry));
     let (mut discovery, mut pause) = (Discovery::new(&cluster.pool, options), SHORTEST);
+    let mut probed = Instant::now();
     loop {
         tokio::time::sleep(pause).await;
         let (state, reachable) = (cluster.state(), cluster.reachable());
         let missing = named && state.active().any(|member| !reachable.contains(&member.node));
         if !missing && cluster.metadata.group().has_working_leader() {
             pause = SHORTEST;
-            continue;
+            if !named || probed.elapsed() < CHECK.mul_f64(reachable.len() as f64) {
+                continue;
+            }
         }
-        for found in discovery.probe().await.into_iter().filter_map(|contact| contact.probe.ok()) {
+        let answers =
+            Vec::from_iter(discovery.probe().await.into_iter().filter_map(|it| it.probe.ok()));
+        probed = Instant::now();
+        let other =
+            answers.iter().find(|it| named && it.cluster.is_some_and(|id| id != cluster.id));
+        if !cluster.presence.sees_other_cluster.swap(other.is_some(), Ordering::Relaxed)
+            && let Some(other) = other
+        {
+            tracing::error!(
+                address = other.address,
+                "a name in join also leads to another cluster, which shares no data with this one"
+            );
+        }
+        for found in answers {
             if found.cluster == Some(cluster.id)
                 && !cluster.reachable().contains(&found.node)
                 && !state.removed.contains(&found.node)

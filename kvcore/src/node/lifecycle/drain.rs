@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::metadata::Change;
 use crate::node::context::{ClusterView, Core};
 use crate::raft::blocking;
-use crate::types::os::warn_of_usage;
+use crate::types::os::warn_of_data_at_risk;
 
 const PERIOD: Duration = Duration::from_millis(50);
 /// The timeout of the request to leave.
@@ -51,7 +51,7 @@ pub(super) async fn run(core: &Core, limit: Duration) {
         if cluster.metadata.group().votes() { " and a metadata vote" } else { "" },
     );
     let warned = blocking(move || {
-        warn_of_usage(&message);
+        warn_of_data_at_risk(&message);
         Ok(())
     });
     drop(warned.await);

@@ -228,7 +228,7 @@ fn check_repaired(cluster: &ClusterView, partition: PartitionId, step: Move) -> 
     let (state, up) = (cluster.state(), cluster.up());
     if !step.lost
         && !state.bound.contains_key(&partition)
-        && is_balancing(&state, step.remove.map(|replica| replica.node), &up)
+        && is_balancing(&state, step.remove.map(|replica| replica.node))
         && state.destined(partition).iter().any(|replica| !up.contains(&replica.node))
     {
         return Err(Error::new(Kind::Unavailable, "another replica is unreachable")

@@ -66,8 +66,8 @@ fn in_order((candidates, count): (Vec<&Member>, usize)) -> BTreeSet<ReplicaId> {
     candidates.iter().take(count).map(|member| member.metadata).collect()
 }
 
-/// The voters to change to now. While a voter is unreachable, only a repair changes them. Zones are ignored if they would
-/// give half of the votes to members on probation.
+/// The voters to change to now. While a voter is unreachable, only a repair changes them. Zones are ignored, and then only
+/// three vote, if members on probation would otherwise have half of the votes.
 fn wanted(
     state: &State,
     voting: &BTreeSet<ReplicaId>,
@@ -80,12 +80,18 @@ fn wanted(
         return voting.clone();
     }
     let chosen = across_zones(candidates(state, voting, up));
-    let new =
-        state.storing().filter(|it| chosen.contains(&it.metadata) && probation.contains(&it.node));
-    match new.count() * 2 >= chosen.len() && chosen != *voting {
-        true => in_order(candidates(state, voting, up)),
-        false => chosen,
+    let established = |voters: &BTreeSet<ReplicaId>| {
+        let new = state
+            .storing()
+            .filter(|it| voters.contains(&it.metadata) && probation.contains(&it.node));
+        new.count() * 2 < voters.len()
+    };
+    if chosen == *voting || established(&chosen) {
+        return chosen;
     }
+    let (members, count) = candidates(state, voting, up);
+    let (all, three) = (in_order((members.clone(), count)), in_order((members, count.min(3))));
+    if all != *voting && !established(&all) { three } else { all }
 }
 
 /// The members that may vote, and how many should. Current voters come first, then the oldest others, then the dead.
@@ -97,7 +103,7 @@ fn candidates<'a>(
     let votes = |member: &Member| voting.contains(&member.metadata);
     let eligible = |member: &&Member| match member.dead {
         _ if member.leaving => false,
-        true => votes(member) && !state.is_replaced(member),
+        true => votes(member) && !(state.is_ephemeral(member.node) && state.is_replaced(member)),
         false if state.is_spare(member.node) => votes(member) && state.holds(member.node),
         false => votes(member) || up.contains(&member.node),
     };

@@ -127,14 +127,13 @@ pub(crate) fn arrives(
     nodes.iter().filter(|node| reachable.contains(node)).count() * 2 > nodes.len()
 }
 
-/// Whether a move that takes a replica from this node is optional: the node is up and stays.
-pub(crate) fn is_balancing(state: &State, from: Option<NodeId>, up: &BTreeSet<NodeId>) -> bool {
-    from.is_some_and(|node| up.contains(&node) && state.stays(node))
-        && !planted(Bug::BalanceBeforeRepair)
+/// Whether a move that takes a replica from this node is optional, because the node stays.
+pub(crate) fn is_balancing(state: &State, from: Option<NodeId>) -> bool {
+    from.is_some_and(|node| state.stays(node)) && !planted(Bug::BalanceBeforeRepair)
 }
 
-/// Whether a step only balances, and would put the partition's quorum at risk: another replica is unreachable, or members
-/// on probation would become half of the group.
+/// Whether a step only balances, and would put the partition's quorum at risk: a replica is unreachable, or members on
+/// probation would become half of the group. The one that is removed counts, because a leader votes until the end.
 pub(crate) fn endangers_quorum(
     state: &State,
     step: &Step,
@@ -142,17 +141,24 @@ pub(crate) fn endangers_quorum(
     probation: &BTreeSet<NodeId>,
 ) -> bool {
     let held = state.destined(step.partition);
-    let is_new = |node: Option<NodeId>| node.is_some_and(|node| probation.contains(&node));
     let new = held.iter().filter(|replica| probation.contains(&replica.node)).count();
-    let too_new = is_new(step.add) && !is_new(step.remove) && (new + 1) * 2 >= held.len();
-    is_balancing(state, step.remove, up)
-        && (too_new || held.iter().any(|replica| !up.contains(&replica.node)))
+    let too_new =
+        step.add.is_some_and(|node| probation.contains(&node)) && (new + 1) * 2 >= held.len();
+    let drops_unreachable =
+        step.add.is_none() && step.remove.is_some_and(|node| !up.contains(&node));
+    let impaired = !drops_unreachable && held.iter().any(|replica| !up.contains(&replica.node));
+    (too_new && step.remove.is_some_and(|node| state.stays(node)))
+        || (impaired && is_balancing(state, step.remove))
 }
 
-/// The members that have started recently. The oldest, as many as a partition has replicas, are exempt.
+/// The members that have started recently. The cluster's first, as many as a partition has replicas, are exempt.
 pub(crate) fn on_probation(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> BTreeSet<NodeId> {
-    let by_age = state.storing().sorted_by_key(|member| member.metadata);
-    let younger = by_age.skip(state.replication_factor()).map(|member| member.node);
+    if planted(Bug::NoProbation) {
+        return BTreeSet::new();
+    }
+    let first = state.replication_factor().saturating_sub(state.removed.len());
+    let later = state.members.values().sorted_by_key(|member| member.metadata).skip(first);
+    let younger = later.map(|it| it.node).filter(|it| state.stays(*it) && !state.is_spare(*it));
     younger.filter(|node| vitals.get(node).is_none_or(|it| it.is_new(state))).collect()
 }
 

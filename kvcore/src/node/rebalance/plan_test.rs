@@ -146,7 +146,8 @@ fn balancing_keeps_members_on_probation_a_minority_but_a_repair_does_not_wait() 
     let from =
         |node| Step { partition: PartitionId(0), add: Some(NodeId(4)), remove: Some(NodeId(node)) };
     assert!(endangers_quorum(&state, &from(1), &up, &new));
-    assert!(!endangers_quorum(&state, &from(3), &up, &new));
+    assert!(endangers_quorum(&state, &from(3), &up, &new), "both vote while 3 leads");
+    assert!(!endangers_quorum(&state, &from(3), &up, &BTreeSet::from([NodeId(4)])));
     member(&mut state, 1).leaving = true;
     assert!(!endangers_quorum(&state, &from(1), &up, &new));
 }

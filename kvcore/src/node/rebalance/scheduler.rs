@@ -206,7 +206,7 @@ impl Rebalancer {
             // Where there is no majority now either, nothing else is possible.
             let stuck =
                 decides(&state, partition, &there) && !arrives(&state, partition, None, &there);
-            let blocks_repair = is_balancing(&state, step.remove.map(|it| it.node), &there)
+            let blocks_repair = is_balancing(&state, step.remove.map(|it| it.node))
                 && state
                     .destined(partition)
                     .iter()
@@ -299,7 +299,7 @@ impl Rebalancer {
                 || state.is_splitting(partition)
                 || !decides(state, partition, &reachable)
                 || !arrives(state, partition, Some(step), &with_target())
-                || (state.tuning.paused && is_balancing(state, step.remove, &up))
+                || (state.tuning.paused && is_balancing(state, step.remove))
                 || endangers_quorum(state, step, &up, &probation);
             if blocked {
                 continue;

@@ -1,5 +1,7 @@
 //! Answers the pings of other members.
 
+use std::sync::atomic::Ordering;
+
 use crate::node::admin::checks;
 use crate::node::context::Core;
 use crate::node::health::report;
@@ -39,6 +41,7 @@ pub(super) fn pong(
         closing: own.closing,
         drain_bytes: own.drain_bytes,
         backs_up: cluster.presence.backs_up,
+        sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
         time_ms: core.seam.clock.wall_ms(),
         prefix_sizes: core.quotas.own_sizes.lock().clone(),
         requests: ping.requests.then(|| requests.totals()),

@@ -18,4 +18,4 @@ pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_fil
 pub(crate) use inheritance::{LockFile, NotInherited};
 pub(crate) use platform::{allocate, boot_id, boot_time, host_name, process_name};
 pub(crate) use resources::{cgroup_memory, descriptor_limit, reserved_descriptors};
-pub(crate) use warning::warn_of_usage;
+pub(crate) use warning::{warn_of_data_at_risk, warn_of_usage};

@@ -6,6 +6,18 @@ use std::io::Write;
 pub(crate) fn warn_of_usage(message: &str) {
     tracing::warn!(target: "distkv::usage", "{message}");
     if !tracing::dispatcher::has_been_set() {
-        drop(std::io::stderr().write_all(format!("distkv: {message}\n").as_bytes()));
+        print(message);
     }
+}
+
+/// As [`warn_of_usage`], but also writes to stderr if logging is off, as during the shutdown of a JVM.
+pub(crate) fn warn_of_data_at_risk(message: &str) {
+    match tracing::enabled!(target: "distkv::usage", tracing::Level::WARN) {
+        true => tracing::warn!(target: "distkv::usage", "{message}"),
+        false => print(message),
+    }
+}
+
+fn print(message: &str) {
+    drop(std::io::stderr().write_all(format!("distkv: {message}\n").as_bytes()));
 }
