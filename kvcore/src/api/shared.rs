@@ -36,7 +36,7 @@ impl Client {
     ///
     /// # Errors
     /// `InvalidArgument` without `data_dir`, or if the directory is open and not shared; `Unavailable` if the host does not
-    /// answer within `start_timeout`; otherwise as [`Node::start`].
+    /// answer within `start_timeout`; otherwise as [`Node::start`](super::Node::start).
     pub fn open_shared(options: NodeOptions) -> Op<Client> {
         let limits = options.limits.clone();
         open(options, ClientOptions { limits, ..ClientOptions::default() })
