@@ -12,7 +12,7 @@ pub(crate) fn warn_of_usage(message: &str) {
 
 /// As [`warn_of_usage`], but also writes to stderr if logging is off, as during the shutdown of a JVM.
 pub(crate) fn warn_of_data_at_risk(message: &str) {
-    match tracing::enabled!(target: "distkv::usage", tracing::Level::WARN) {
+    match tracing::event_enabled!(target: "distkv::usage", tracing::Level::WARN) {
         true => tracing::warn!(target: "distkv::usage", "{message}"),
         false => print(message),
     }
