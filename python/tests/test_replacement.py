@@ -30,7 +30,9 @@ def test_a_deploy_replaces_every_member_and_the_old_ones_block_nothing(service):
 def test_instances_that_join_together_and_soon_die_leave_every_quorum(service):
     db = service.three()[0].client()
     scripts = together(service.node, range(3, 6))
-    until(lambda: sum(member(db, it).replicas for it in scripts) >= 3 and not db.status().moves)
+    # Their six replicas may all belong to two partitions, and probation allows them one of each.
+    until(lambda: sum(member(db, it).replicas for it in scripts) >= 2 and not db.status().moves)
+    assert all(len({it.id for it in scripts} & set(partition.nodes)) <= 1 for partition in db.scaling().partitions)
     together(distkv.Node.close, scripts)
     assert is_whole(db)
     until(db.health)
