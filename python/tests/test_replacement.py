@@ -28,10 +28,10 @@ def test_a_deploy_replaces_every_member_and_the_old_ones_block_nothing(service):
 
 
 def test_instances_that_join_together_and_soon_die_leave_every_quorum(service):
-    db = service.three()[0].client()
-    scripts = together(service.node, range(3, 6))
-    # Their six replicas may all belong to two partitions, and probation allows them one of each.
-    until(lambda: sum(member(db, it).replicas for it in scripts) >= 2 and not db.status().moves)
+    db = service.three(partitions=16)[0].client()
+    scripts = together(lambda n: service.node(n, partitions=16), range(3, 6))
+    # Their share is far more, but probation allows them one replica of each partition in it.
+    until(lambda: sum(member(db, it).replicas for it in scripts) >= 5 and not db.status().moves)
     assert all(len({it.id for it in scripts} & set(partition.nodes)) <= 1 for partition in db.scaling().partitions)
     together(distkv.Node.close, scripts)
     assert is_whole(db)
