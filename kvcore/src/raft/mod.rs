@@ -27,6 +27,7 @@
 
 mod blocking;
 mod config;
+mod election_backoff;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod group;

@@ -63,6 +63,12 @@ pub enum Bug {
     BalanceBeforeRepair,
     /// Members that have only just started may become the majority of a group.
     NoProbation,
+    /// Elections ignore how long syncs take.
+    NoElectionBackoff,
+    /// A node with a stalled disk transfers leadership to nodes that are as slow.
+    TransferToSlowDisk,
+    /// `ok-to-stop` ignores the links between the remaining nodes.
+    IgnoredLinks,
 }
 
 /// Whether that bug is planted.

@@ -6,6 +6,7 @@
  *               eio     fails with EIO; a failed sync also gives up what was to be synced
  *               enospc  the same with ENOSPC
  *               stall   waits until no rule says so any more
+ *               slow    waits for 0.9 s
  *               quick   syncs into the store alone, not the real disk: for stories that need many syncs
  *   OPERATIONS  of sync, write, create, link, read, one or more with commas; create is a new file, directory
  *               or link, link one of those alone, read is one at an offset
@@ -153,7 +154,9 @@ struct verdict rules_verdict(enum operation operation, const char *inside) {
             nanosleep(&(struct timespec){.tv_nsec = 1000000}, NULL);
             continue;
         }
-        if (strcmp(action, "drop") == 0)
+        if (strcmp(action, "slow") == 0)
+            nanosleep(&(struct timespec){.tv_nsec = 900000000}, NULL);
+        else if (strcmp(action, "drop") == 0)
             verdict.action = DROP;
         else if (quick)
             verdict.action = QUICK;

@@ -16,6 +16,9 @@ const PERIOD: Duration = Duration::from_millis(500);
 const MISSES: u32 = 3;
 /// The same for a new leader, whose followers first have to sync its vote.
 const FIRST_MISSES: u32 = 8;
+/// A new leader also waits this many times as long as a vote took. A follower syncs the leader's vote and then its first
+/// entry, and each sync may wait for another.
+const FIRST_SYNCS: u32 = 4;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(cluster: &ClusterView, host: &Host, counters: &Counters) {
@@ -36,9 +39,12 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, counters: &Counters)
             else {
                 continue;
             };
-            let count = before.get(&(id, term)).unwrap_or(&0) + 1;
-            misses.insert((id, term), count);
-            let limit = if age.is_some() { MISSES } else { FIRST_MISSES };
+            // The first answers are old when they arrive, so the count starts again with them.
+            let key = (id, term, age.is_some());
+            let count = before.get(&key).unwrap_or(&0) + 1;
+            misses.insert(key, count);
+            let syncs = (FIRST_SYNCS * group.vote_latency()).div_duration_f64(period) as u32;
+            let limit = if age.is_some() { MISSES } else { FIRST_MISSES + syncs };
             if count >= limit
                 && let Ok(Ok(true)) = tokio::time::timeout(period, group.step_down(term)).await
             {

@@ -30,6 +30,11 @@ impl Group {
             .map(|at| at.elapsed().min(agreed.unwrap_or(Duration::MAX)))
     }
 
+    /// How long the last voter took to grant this replica its vote, which is at least one sync of its disk.
+    pub fn vote_latency(&self) -> Duration {
+        self.log.backoff().vote_latency()
+    }
+
     /// Whether this replica leads and a quorum answers it, or follows a leader that it hears from.
     pub fn has_working_leader(&self) -> bool {
         let age = if self.leads() { self.quorum_age() } else { self.quiescence.heard_age() };

@@ -178,15 +178,16 @@ impl Group {
         let metrics = raft.metrics();
         progress.of(metrics.clone());
         let quiescence = Quiescence::new(tag.replica, raft.clone(), &timers, promised);
-        let inbox = Arc::new(Inbox::new(
+        let inbox = Arc::new(Inbox {
             tag,
-            raft.clone(),
+            raft: raft.clone(),
             staging,
-            quiescence.clone(),
-            lease.clone(),
-            progress.clone(),
+            quiescence: quiescence.clone(),
+            lease: lease.clone(),
+            progress: progress.clone(),
             vote_hold,
-        ));
+            backoff: log.backoff().clone(),
+        });
         let stop = Arc::new(stop);
         let group = Group {
             tag,

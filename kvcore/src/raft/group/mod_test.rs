@@ -513,6 +513,9 @@ mod confirm;
 #[path = "deferred_test.rs"]
 mod gathering;
 
+#[path = "heartbeat_test.rs"]
+mod heartbeat;
+
 #[path = "lease_test.rs"]
 mod lease;
 

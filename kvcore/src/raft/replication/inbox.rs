@@ -13,6 +13,7 @@ use openraft::storage::Snapshot;
 
 use super::progress::Progress;
 use super::quiescence::Quiescence;
+use crate::raft::election_backoff::ElectionBackoff;
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::snapshot::staging::Staging;
@@ -30,28 +31,17 @@ use crate::wal::{Position, Record, Tag};
 
 /// Handles the Raft RPCs addressed to one replica.
 pub(crate) struct Inbox {
-    tag: Tag,
-    raft: Raft,
-    staging: Staging,
-    quiescence: Arc<Quiescence>,
-    lease: Lease,
-    progress: Progress,
-    vote_hold: VoteHold,
+    pub(in crate::raft) tag: Tag,
+    pub(in crate::raft) raft: Raft,
+    pub(in crate::raft) staging: Staging,
+    pub(in crate::raft) quiescence: Arc<Quiescence>,
+    pub(in crate::raft) lease: Lease,
+    pub(in crate::raft) progress: Progress,
+    pub(in crate::raft) vote_hold: VoteHold,
+    pub(in crate::raft) backoff: ElectionBackoff,
 }
 
 impl Inbox {
-    pub(crate) fn new(
-        tag: Tag,
-        raft: Raft,
-        staging: Staging,
-        quiescence: Arc<Quiescence>,
-        lease: Lease,
-        progress: Progress,
-        vote_hold: VoteHold,
-    ) -> Inbox {
-        Inbox { tag, raft, staging, quiescence, lease, progress, vote_hold }
-    }
-
     /// Takes one message; in order, as far as order matters.
     pub(crate) fn take(&self, request: request::Body) -> Answer {
         let answer = match request {
@@ -73,7 +63,7 @@ impl Inbox {
             request.vote.leader_id.term < self.raft.metrics().borrow_watched().current_term
         });
         let (quiescence, progress) = (self.quiescence.clone(), self.progress.clone());
-        let raft = self.raft.clone();
+        let (raft, backoff) = (self.raft.clone(), self.backoff.clone());
         let mut outcome = Box::pin(async move { raft.append_entries(request).await });
         // The first poll puts the request into openraft's queue: here and now, hence in order.
         let early = (&mut outcome).now_or_never();
@@ -87,6 +77,7 @@ impl Inbox {
                 Ok(matched) => {
                     quiescence.note_heard();
                     progress.note_appended();
+                    backoff.end();
                     appended.matched = matched.as_ref().map(position_to_wire);
                 }
                 Err(AppendError::Conflict { log_id, hint: _ }) => {
@@ -120,9 +111,13 @@ impl Inbox {
             let voted = message::Voted { vote, granted: false, last };
             return Ok(Box::pin(std::future::ready(Ok(reply::Body::Voted(voted)))));
         }
-        let vote_hold = self.vote_hold.clone();
-        vote_hold.check(transfer)?;
         let (pre, lease, term) = (asked.pre, self.lease.clone(), request.vote.leader_id.term);
+        let (vote_hold, backoff) = (self.vote_hold.clone(), self.backoff.clone());
+        let may_answer = move || {
+            vote_hold.check(transfer)?;
+            if pre { backoff.check() } else { Ok(()) }
+        };
+        may_answer()?;
         let raft = self.raft.clone();
         Ok(Box::pin(async move {
             let voted = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
@@ -130,8 +125,8 @@ impl Inbox {
             if voted.vote_granted && !pre {
                 lease.note_vote(term);
             }
-            // An append may have overtaken the request on its way to openraft.
-            vote_hold.check(transfer)?;
+            // An append or a vote may have overtaken the request on its way to openraft.
+            may_answer()?;
             Ok(reply::Body::Voted(message::Voted {
                 vote: Some(vote_to_wire(&voted.vote)),
                 granted: voted.vote_granted,

@@ -10,6 +10,7 @@
 
 pub(super) mod confirmer;
 pub(super) mod deferred;
+mod heartbeat;
 pub(super) mod inbox;
 mod latency;
 pub(super) mod network;

@@ -21,11 +21,13 @@ use openraft::storage::Snapshot;
 use tokio::time::Instant;
 
 use super::deferred::{gathered, pause};
+use super::heartbeat::repeated;
 use super::piggyback::{joined, moment};
 use super::progress::{FAR_BEHIND, Progress};
 use super::responses::until_failure;
 use crate::engine::{Engine, Family, Run, View};
 use crate::raft::blocking::blocking;
+use crate::raft::election_backoff::MAX_WAIT;
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::staging::{Outgoing, Staging};
 use crate::raft::snapshot::{Chunks, Pins, SnapshotData, travelling};
@@ -198,6 +200,18 @@ impl Target {
         })
     }
 
+    /// Sends a heartbeat, and again every `interval` until it is answered or this replica no longer leads.
+    async fn heartbeat(
+        &self,
+        request: AppendEntriesRequest<Consensus>,
+        interval: Duration,
+    ) -> Rpc<AppendResult<Consensus>> {
+        let term = request.vote.leader_id.term;
+        let send = || self.append(request.clone());
+        let repeat = || self.progress.leads_in(term, &self.log, &self.lease).then(send);
+        repeated(send(), interval, repeat).await
+    }
+
     async fn ask_vote(
         &self,
         request: VoteRequest<Consensus>,
@@ -206,10 +220,16 @@ impl Target {
     ) -> Rpc<VoteResponse<Consensus>> {
         let transfer = request.leadership_transfer_from.is_some();
         self.vote_hold.check(transfer).map_err(|error| failed(&error))?;
-        if !pre {
+        let timeout = if pre {
+            self.log.backoff().check().map_err(|error| failed(&error))?;
+            option.hard_ttl()
+        } else {
             // Followers stop honoring the lease of a leader that campaigns.
             self.lease.note_vote(request.vote.leader_id.term);
-        }
+            // The voter has to sync first, and openraft counts a late vote.
+            option.hard_ttl().max(MAX_WAIT)
+        };
+        let sent = Instant::now();
         let answer = self.peer.call(
             request::Body::AskVote(message::AskVote {
                 group: self.group.number(),
@@ -219,17 +239,19 @@ impl Target {
                 pre,
                 transfer,
             }),
-            option.hard_ttl(),
+            timeout,
         );
-        match answer.await {
-            Ok(reply::Body::Voted(voted)) => Ok(VoteResponse {
-                vote: vote_from_wire(voted.vote.as_ref()).map_err(|error| failed(&error))?,
-                vote_granted: voted.granted,
-                last_log_id: voted.last.as_ref().map(position_from_wire),
-            }),
-            Ok(_) => Err(failed(&unexpected())),
-            Err(error) => Err(failed(&error)),
+        let reply::Body::Voted(voted) = answer.await.map_err(|error| failed(&error))? else {
+            return Err(failed(&unexpected()));
+        };
+        if voted.granted && !pre {
+            self.log.backoff().note_granted(sent.elapsed());
         }
+        Ok(VoteResponse {
+            vote: vote_from_wire(voted.vote.as_ref()).map_err(|error| failed(&error))?,
+            vote_granted: voted.granted,
+            last_log_id: voted.last.as_ref().map(position_from_wire),
+        })
     }
 
     async fn send_snapshot(
@@ -343,12 +365,19 @@ impl RaftNetworkV2<Consensus> for Target {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<Consensus>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Consensus>> + OptionalSend + Unpin + 'static,
     {
         let target = &*self;
+        // A heartbeat is a stream of exactly one request, and its time limit is the heartbeat interval.
+        if input.size_hint() == (1, Some(1)) {
+            let interval = option.hard_ttl();
+            let answer = input.then(move |request| target.heartbeat(request, interval));
+            let stream: BoxStream<'s, _> = Box::pin(answer);
+            return Box::pin(std::future::ready(Ok(stream)));
+        }
         // Each call takes one request from the input before it can fail. Failing without taking one
         // makes openraft try again at once, for ever.
         let pause =

@@ -12,7 +12,9 @@ use tokio::sync::watch;
 
 use super::deferred::after;
 use super::latency::Latencies;
+use crate::raft::lease::Lease;
 use crate::raft::snapshot::Pins;
+use crate::raft::storage::log_store::LogStore;
 use crate::raft::types::Consensus;
 use crate::types::config::Timers;
 
@@ -62,6 +64,16 @@ impl Progress {
 
     pub(crate) fn of(&self, metrics: Metrics) {
         self.0.metrics.get_or_init(|| metrics);
+    }
+
+    /// Whether this replica still leads in that term, and has not begun to give that up.
+    pub(in crate::raft) fn leads_in(&self, term: u64, log: &LogStore, lease: &Lease) -> bool {
+        let published = self.0.metrics.get().map(Metrics::borrow_watched).is_some_and(|metrics| {
+            metrics.running_state.is_ok()
+                && metrics.state.is_leader()
+                && metrics.current_term == term
+        });
+        published && log.highest_term() <= term && !lease.has_said_farewell(term)
     }
 
     /// The last entry that all those have who follow by the log just now. openraft keeps the log from there on.

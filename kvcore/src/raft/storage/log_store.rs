@@ -19,6 +19,7 @@ use openraft::{OptionalSend, RaftLogReader};
 use super::fault::Fault;
 use super::memory_log::MemoryLog;
 use crate::raft::blocking::blocking_in_place;
+use crate::raft::election_backoff::ElectionBackoff;
 use crate::raft::group_lock::Hold;
 use crate::raft::membership;
 use crate::raft::types::{Consensus, LeaderId, LogEntry, LogId, Payload, Vote, log_id, position};
@@ -42,6 +43,7 @@ pub struct LogStore {
     fault: Fault,
     /// The highest term of a vote that is stored or being stored.
     term: Arc<AtomicU64>,
+    backoff: ElectionBackoff,
     /// With who writes: nobody else is to begin a vote or an entry while that one may be about to.
     _hold: Option<Hold>,
 }
@@ -67,7 +69,8 @@ impl LogStore {
     }
 
     fn of(place: Place) -> LogStore {
-        LogStore { place, fault: Fault::default(), term: Arc::default(), _hold: None }
+        let (fault, backoff) = (Fault::default(), ElectionBackoff::default());
+        LogStore { place, fault, term: Arc::default(), backoff, _hold: None }
     }
 
     /// Raises [`highest_term`](LogStore::highest_term).
@@ -78,6 +81,11 @@ impl LogStore {
     /// No vote or acknowledgement of a higher term has left the replica, because each waits for its vote to be stored.
     pub(crate) fn highest_term(&self) -> u64 {
         self.term.load(Ordering::SeqCst)
+    }
+
+    /// The election backoff that follows the syncs of this log's votes.
+    pub(in crate::raft) fn backoff(&self) -> &ElectionBackoff {
+        &self.backoff
     }
 
     /// The same for who writes, with the right to.
@@ -302,7 +310,7 @@ impl RaftLogStorage<Consensus> for LogStore {
             Place::Disk(log) => {
                 let (done, synced) = synced();
                 log.save_vote(vote, done);
-                wait(synced).await.map_err(|error| self.fault.pass(error))
+                self.backoff.sync(wait(synced)).await.map_err(|error| self.fault.pass(error))
             }
             Place::Memory(log) => {
                 log.save_vote(vote);

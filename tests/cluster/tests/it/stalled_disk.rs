@@ -132,3 +132,24 @@ fn leadership_leaves_a_stalled_disk_and_returns_when_it_works() {
     distkv(&["health", "--wait=30", &endpoints]).ok();
     wait_leading(true);
 }
+
+#[test]
+fn a_leader_is_elected_although_every_sync_outlasts_the_election_timeout() {
+    let stage = Stage::new();
+    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_power());
+    let mut cluster = Cluster::found(seats.collect(), &["--partitions=1"]);
+    cluster.wait_even(TIMEOUT);
+    let client = patient(&cluster.endpoints());
+    let put = |value: &'static str| {
+        let options = CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() };
+        client.put("key".into(), value.into(), options).wait().unwrap()
+    };
+    cluster.seats.iter().for_each(|seat| seat.power().rule(&["slow sync /data/log/*.log"]));
+    let before = put("before");
+    let leader = eventually(TIMEOUT, "a leader", || {
+        let leads = |seat: &Seat| seat.status().is_ok_and(|status| status.leaders == 1);
+        cluster.seats.iter().position(leads).ok_or("none")
+    });
+    cluster.seats[leader].kill();
+    assert_eq!(put("after"), before + 1);
+}
