@@ -246,6 +246,11 @@ impl Wal {
         if self.is_full() { Default::default() } else { self.owner.shared.queue.stalled_for() }
     }
 
+    /// How long writes take now: the longer of the current wait and the last sync. Zero after 10 s without a write.
+    pub fn latency(&self) -> std::time::Duration {
+        self.owner.shared.queue.latency()
+    }
+
     /// Whether the disk had no room for another segment when the log last looked, which it does four
     /// times a second until there is. Nothing is refused then: what was allocated before, three quarters
     /// of a segment as a rule, goes on being written, and what needs more waits for room or for the end

@@ -23,6 +23,8 @@ const BUFFERS: usize = 2;
 const BUFFER_BYTES: usize = 4 << 20;
 /// After this long without a batch, committed positions are written on their own.
 const IDLE: Duration = Duration::from_millis(500);
+/// For how long an idle log's last sync says how fast the disk is.
+const RECENT: Duration = Duration::from_secs(10);
 
 /// Why the log takes no more writes: given to every caller from then on.
 #[derive(Clone, Debug)]
@@ -85,6 +87,8 @@ struct State {
     buffers: Vec<Vec<u8>>,
     /// Since when operations have waited without any batch being completed.
     waiting_since: Option<Instant>,
+    /// When the last sync ended, and how long it took.
+    last_sync: Option<(Instant, Duration)>,
 }
 
 /// The queue while it takes operations, locked.
@@ -104,6 +108,7 @@ impl Queue {
             parked: false,
             buffers: Vec::new(),
             waiting_since: None,
+            last_sync: None,
         };
         Queue {
             state: Mutex::new(state),
@@ -123,6 +128,17 @@ impl Queue {
     /// How long operations have waited without any batch being completed.
     pub fn stalled_for(&self) -> Duration {
         self.state.lock().waiting_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Records a sync that has just ended.
+    pub fn note_sync(&self, took: Duration) {
+        self.state.lock().last_sync = Some((Instant::now(), took));
+    }
+
+    /// How long operations have waited, or the last sync if that is recent and took longer.
+    pub fn latency(&self) -> Duration {
+        let last = self.state.lock().last_sync.filter(|(ended, _)| ended.elapsed() < RECENT);
+        self.stalled_for().max(last.map_or(Duration::ZERO, |(_, took)| took))
     }
 
     /// Bytes that wait for the disk.

@@ -206,6 +206,7 @@ impl Writer {
         let begun = std::time::Instant::now();
         active.segment.file.sync_data().map_err(|error| active.failed(error))?;
         let took = begun.elapsed();
+        shared.queue.note_sync(took);
         if let Some(histogram) = &shared.options.sync_seconds {
             histogram.observe(took.as_secs_f64());
         }

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use super::incarnation;
 use super::storage::{close, release};
 use crate::node::context::{Core, Departure};
-use crate::node::rebalance::executor;
+use crate::node::rebalance::leadership;
 use crate::node::replicas::log_compaction;
 use crate::node::service::coordination::sweeper;
 use crate::node::service::dispatch::Handlers;
@@ -97,7 +97,7 @@ impl Node {
         core.service.outbox.drain().await;
         tasks.shutdown().await;
         sweeper::before_stop(&core.host, &core.disk).await;
-        executor::hand_over_all(&core.cluster, &core.host).await;
+        leadership::hand_over_all(&core.cluster, &core.host).await;
         handlers.0.close();
         if let Err(error) = log_compaction::before_stop(&core.cluster, &core.host, &core.disk).await
         {

@@ -1,12 +1,10 @@
-//! Executes the moves of the partitions that this node leads. Also transfers leadership to the
-//! preferred leader, or away from a node with a full or stalled disk.
+//! Executes the moves of the partitions that this node leads, and drives its leadership transfers.
 //!
 //! Replacing a replica never shrinks the group: the new one is a learner until it has nearly caught
 //! up, then one joint consensus change promotes it and removes the old one. A leader that is to be
 //! removed transfers leadership first. Progress is always read from the group itself, so any later
 //! leader can resume an interrupted move.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::sync::Arc;
@@ -15,34 +13,22 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::leader_backoff::LeaderBackoff;
+use super::leadership::{ANY_LOG, REST, STEP, Transfers, heirs};
 use super::plan::is_balancing;
 use crate::metadata::{Change, Move, State};
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
-use crate::node::storage::space::Level;
 use crate::partition::Replica;
 use crate::placement;
 use crate::raft::Voters;
-use crate::rpc::message::{self, reply};
-use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result};
+use crate::types::{Error, Kind, PartitionId, ReplicaId, Result};
 
 /// How often the mover looks when nothing changes.
 const PERIOD: Duration = Duration::from_millis(100);
 /// How long one step of a move may take before it is looked at anew.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How often a step looks for what it waits for.
-const STEP: Duration = Duration::from_millis(20);
 /// How long one decision may take.
 const DECIDE: Duration = Duration::from_secs(5);
-/// How long a leader is left alone after it was asked to hand over.
-const REST: Duration = Duration::from_secs(3);
-/// How long a stopping node waits for others to take over what it leads.
-const HANDOVER: Duration = Duration::from_secs(1);
-/// How long a node may take to say that it can lead something.
-const READY: Duration = Duration::from_millis(300);
-/// Leaderships handed over in one go.
-const HANDOVERS: usize = 8;
 /// How long a group's membership may differ from the map with no move under way, before it is put
 /// right. The map here may be older than the change.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -52,10 +38,8 @@ pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
     let mut watch = cluster.metadata.watch();
     let mut moving = JoinSet::new();
     let mut busy = BTreeSet::new();
-    let mut resting = BTreeMap::new();
     let mut odd = BTreeMap::new();
-    let mut asked = None;
-    let mut backoff = LeaderBackoff::default();
+    let mut transfers = Transfers::default();
     loop {
         while let Some(ended) = moving.try_join_next() {
             match ended {
@@ -74,17 +58,7 @@ pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
                 moving.spawn(carry_out(cluster.clone(), replica.clone(), step));
             }
         }
-        backoff.update(
-            |it| state.members.contains_key(it),
-            &cluster.reachable(),
-            &cluster.stalled_peers(),
-        );
-        if disk.space.level() > Level::Plenty || disk.is_stalled() {
-            hand_away(cluster, &led, &mut resting).await;
-            hand_away_map(cluster, &mut asked).await;
-        } else {
-            hand_over_preferred(cluster, &led, &backoff, &mut resting).await;
-        }
+        transfers.step(cluster, disk, &led).await;
         drop(tokio::time::timeout(PERIOD, watch.changed()).await);
     }
 }
@@ -160,7 +134,7 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
     }
     if leaving {
         // The next leader finds the move as it is and does the rest.
-        let heir = heirs(cluster, slice::from_ref(replica)).await.0.remove(&partition);
+        let heir = heirs(cluster, slice::from_ref(replica), ANY_LOG).await.0.remove(&partition);
         let heir = heir.ok_or_else(|| {
             Error::new(Kind::Unavailable, "no other replica is ready to lead")
                 .with("partition", partition)
@@ -273,188 +247,6 @@ async fn until(replica: &Replica, seen: impl Fn() -> bool) -> Result<()> {
 
 fn lost(replica: &Replica) -> Error {
     Error::new(Kind::Unavailable, "leadership was lost").with("partition", replica.partition())
-}
-
-/// Who may take over each of these, where anybody may: a voter that stays, has room on its disk and nearly all
-/// of the log, and says itself that it can lead; the preferred one first. And whether some did not say.
-async fn heirs(
-    cluster: &ClusterView,
-    led: &[Arc<Replica>],
-) -> (BTreeMap<PartitionId, ReplicaId>, bool) {
-    let (state, roomy) = (cluster.state(), cluster.roomy());
-    let mut wanted = Vec::new();
-    for replica in led {
-        let (partition, group) = (replica.partition(), replica.group());
-        let voters = group.voters().voters;
-        let others = state.destined(partition).into_iter().filter(|other| {
-            roomy.contains(&other.node)
-                && voters.contains(&other.id)
-                && group.follows_closely(other.id)
-        });
-        wanted.extend(others.map(|other| (partition, other)));
-    }
-    let Ready { able, silent } = ready(cluster, wanted.iter().map(|(_, other)| *other)).await;
-    // The preferred ones come last, and win.
-    wanted.retain(|(_, other)| able.contains(&other.id));
-    wanted.sort_by_key(|(partition, other)| {
-        let placed = state.table.assignment(*partition);
-        let preferred = placed.and_then(|placed| placed.preferred);
-        (preferred == Some(other.node), Reverse(other.id))
-    });
-    (wanted.into_iter().map(|(partition, other)| (partition, other.id)).collect(), silent)
-}
-
-/// What others say of what they could lead.
-struct Ready {
-    able: BTreeSet<ReplicaId>,
-    /// Whether some did not say in time.
-    silent: bool,
-}
-
-/// Those of the replicas that can lead, as their nodes say now: what is known of them may be of before they were
-/// restarted, or of before they began to end. A leader that hands over to one that cannot take it would take no
-/// writes until somebody is elected.
-async fn ready(cluster: &ClusterView, wanted: impl Iterator<Item = placement::Replica>) -> Ready {
-    let mut by_node = BTreeMap::<NodeId, Vec<u64>>::new();
-    for heir in wanted {
-        by_node.entry(heir.node).or_default().push(heir.id.0);
-    }
-    let asked = by_node.into_iter().map(|(node, heirs)| {
-        let ping = message::Ping { heirs, ..message::Ping::default() };
-        cluster.pool.node(node).call(ping.into(), cluster.timers.for_network(READY))
-    });
-    let answers = futures::future::join_all(asked).await;
-    let late = |answer: &Result<reply::Body>| {
-        answer.as_ref().is_err_and(|error| error.kind() == Kind::Timeout)
-    };
-    let silent = answers.iter().any(late);
-    let pongs = answers.into_iter().filter_map(|answer| match answer {
-        Ok(reply::Body::Pong(pong)) => Some(pong.ready),
-        _ => None,
-    });
-    Ready { able: pongs.flatten().map(ReplicaId).collect(), silent }
-}
-
-/// Hands over everything that somebody with room can lead.
-async fn hand_away(
-    cluster: &ClusterView,
-    led: &[Arc<Replica>],
-    resting: &mut BTreeMap<PartitionId, Instant>,
-) {
-    resting.retain(|_, since| since.elapsed() < REST);
-    let led: Vec<_> =
-        led.iter().filter(|replica| !resting.contains_key(&replica.partition())).cloned().collect();
-    let (heirs, _) = heirs(cluster, &led).await;
-    for replica in &led {
-        let partition = replica.partition();
-        let Some(heir) = heirs.get(&partition) else { continue };
-        resting.insert(partition, Instant::now());
-        if let Err(error) = replica.group().hand_over(*heir).await {
-            tracing::debug!(%partition, %error, "leadership transfer failed");
-        }
-    }
-}
-
-/// Hands over metadata, if it is led here: where its changes cannot be written out none would be decided soon.
-async fn hand_away_map(cluster: &ClusterView, asked: &mut Option<Instant>) {
-    let group = cluster.metadata.group();
-    if !group.leads() || asked.is_some_and(|since| since.elapsed() < REST) {
-        return;
-    }
-    let Some(heir) = heir_of_map(cluster).await else { return };
-    *asked = Some(Instant::now());
-    if let Err(error) = group.hand_over(heir).await {
-        tracing::debug!(%error, "metadata leadership transfer failed");
-    }
-}
-
-/// Hands over some of the leaderships that the map prefers elsewhere.
-async fn hand_over_preferred(
-    cluster: &ClusterView,
-    led: &[Arc<Replica>],
-    backoff: &LeaderBackoff,
-    resting: &mut BTreeMap<PartitionId, Instant>,
-) {
-    let (state, roomy) = (cluster.state(), cluster.roomy());
-    resting.retain(|_, since| since.elapsed() < REST);
-    let mut wanted = Vec::new();
-    for replica in led {
-        let (partition, group) = (replica.partition(), replica.group());
-        if state.moves.contains_key(&partition) || resting.contains_key(&partition) {
-            continue;
-        }
-        let heir = state.table.assignment(partition).and_then(|assignment| {
-            let node = assignment
-                .preferred
-                .filter(|node| *node != cluster.node && backoff.allows(*node))?;
-            assignment.replica_on(node)
-        });
-        let Some(heir) = heir else { continue };
-        let follows = roomy.contains(&heir.node)
-            && group.voters().voters.contains(&heir.id)
-            && group.follows_closely(heir.id);
-        if follows && wanted.len() < HANDOVERS {
-            wanted.push((replica, heir));
-        }
-    }
-    if wanted.is_empty() {
-        return;
-    }
-    let Ready { able, .. } = ready(cluster, wanted.iter().map(|(_, heir)| *heir)).await;
-    for (replica, heir) in wanted {
-        let partition = replica.partition();
-        // One that is not ready is asked again later, too.
-        resting.insert(partition, Instant::now());
-        if !able.contains(&heir.id) {
-            continue;
-        }
-        if let Err(error) = replica.hand_over(heir.id).await {
-            tracing::debug!(%partition, %error, "leadership transfer failed");
-        }
-    }
-}
-
-/// Asks others to lead what is led here, metadata too, and waits a moment for them to do so.
-pub(crate) async fn hand_over_all(cluster: &ClusterView, host: &Host) {
-    let deadline = Instant::now() + cluster.timers.for_network(HANDOVER);
-    let metadata = cluster.metadata.group();
-    let mut map = false;
-    loop {
-        let led: Vec<_> =
-            host.replicas().into_iter().filter(|replica| replica.group().leads()).collect();
-        let (heirs, silent) = heirs(cluster, &led).await;
-        let handed = led.iter().filter_map(|replica| {
-            Some((replica.group().clone(), *heirs.get(&replica.partition())?))
-        });
-        let of_map = if metadata.leads() { heir_of_map(cluster).await } else { None };
-        map |= of_map.is_some();
-        for (group, heir) in handed.chain(of_map.map(|heir| (metadata.clone(), heir))) {
-            if let Err(error) = group.hand_over(heir).await {
-                tracing::debug!(%error, "leadership transfer failed");
-            }
-        }
-        // Nobody else sees to it that the map is led again before this node is missed.
-        let led_on = !map || metadata.leader().is_some_and(|(_, node)| node != cluster.node);
-        // Who has not answered may do so the next time.
-        if (heirs.is_empty() && !silent && led_on) || Instant::now() >= deadline {
-            return;
-        }
-        tokio::time::sleep(STEP).await;
-    }
-}
-
-/// Who may take over metadata from this node: a voter with room on its disk and nearly all of the log, who says that
-/// it can.
-async fn heir_of_map(cluster: &ClusterView) -> Option<ReplicaId> {
-    let (state, roomy, group) = (cluster.state(), cluster.roomy(), cluster.metadata.group());
-    let voters = group.voters().voters;
-    let others = state.members.values().filter(|member| {
-        roomy.contains(&member.node)
-            && voters.contains(&member.metadata)
-            && group.follows_closely(member.metadata)
-    });
-    let others = others.map(|one| placement::Replica { id: one.metadata, node: one.node });
-    ready(cluster, others).await.able.first().copied()
 }
 
 #[cfg(test)]

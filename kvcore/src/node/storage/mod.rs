@@ -309,6 +309,12 @@ impl Storage {
         wal.stalled_for()
     }
 
+    /// See [`Wal::latency`].
+    pub(super) fn log_latency(&self) -> Duration {
+        let Logs::Disk(wal) = &*self.logs.read() else { return Duration::ZERO };
+        wal.latency()
+    }
+
     /// Whether the log has no room for its next segment.
     pub(super) fn log_is_full(&self) -> bool {
         matches!(&*self.logs.read(), Logs::Disk(wal) if wal.is_full())
