@@ -1,4 +1,4 @@
-//! The leases whose home is this partition. The table mirrors records in the engine, and only apply changes it.
+//! The leases whose home is this partition. The table mirrors records in the engine, and only apply changes those.
 //!
 //! A lease lists every partition that may hold its keys. After it has ended, its record stays until they are deleted.
 
@@ -42,6 +42,8 @@ struct Table {
     by_deadline: BTreeSet<(Option<u64>, LeaseId)>,
     /// The ended lease that was last reported as overdue. Not replicated.
     reported: Option<LeaseId>,
+    /// The deadline that a lease would have if the latest renewal that reached this replica had been logged. Not replicated.
+    requested: BTreeMap<LeaseId, u64>,
 }
 
 impl Table {
@@ -59,6 +61,8 @@ impl Table {
             self.counts.add(state.owner, 1);
             self.by_deadline.insert((state.deadline, lease));
             self.leases.insert(lease, state);
+        } else {
+            self.requested.remove(&lease);
         }
     }
 }
@@ -126,6 +130,14 @@ impl Leases {
         self.0.lock().leases.get(&lease).cloned()
     }
 
+    /// Notes that a renewal has arrived, which may never be logged.
+    pub(super) fn note_renewal(&self, lease: LeaseId, now: u64) {
+        let table = &mut *self.0.lock();
+        if let Some(state) = table.leases.get(&lease) {
+            table.requested.insert(lease, deadline(now, state.ttl));
+        }
+    }
+
     pub(super) fn list(
         &self,
         wanted: &dyn Fn(Owner) -> bool,
@@ -142,7 +154,8 @@ impl Leases {
     }
 
     /// Up to `most` leases with a deadline before `now`, and as many that have ended. The latter take turns, so that those
-    /// with keys in an unavailable partition do not hold up the others. Leases last renewed before `spared` are not due.
+    /// with keys in an unavailable partition do not hold up the others. Leases last renewed before `spared` are not due,
+    /// nor are those for which a renewal has arrived within their TTL.
     pub(super) fn overdue(&self, now: u64, spared: u64, most: usize) -> Vec<LeaseId> {
         let (table, first) = (&mut *self.0.lock(), (Some(0), LeaseId(0)));
         let from = table.reported.map_or(0, |last| last.0.saturating_add(1));
@@ -153,7 +166,13 @@ impl Leases {
         let renewed = |lease: &LeaseId| {
             table.leases.get(lease).is_some_and(|it| it.deadline >= Some(deadline(spared, it.ttl)))
         };
-        due.map(|(_, lease)| *lease).filter(renewed).take(most).chain(ended).collect()
+        let silent = |lease: &LeaseId| table.requested.get(lease).is_none_or(|until| *until < now);
+        due.map(|(_, lease)| *lease)
+            .filter(renewed)
+            .filter(silent)
+            .take(most)
+            .chain(ended)
+            .collect()
     }
 }
 
@@ -161,6 +180,27 @@ impl Leases {
 mod tests {
     use super::*;
     use crate::engine::{Engine, MemoryEngine};
+
+    #[test]
+    fn a_renewal_that_is_not_logged_keeps_only_its_lease_and_for_one_ttl() {
+        const SECOND: u64 = 1_000_000;
+        let (leases, group) = (Leases::default(), GroupId::Partition(PartitionId(0)));
+        let apply = |lease, step, now| {
+            leases.apply(group, lease, step, Owner::NONE, now, &mut Batch::default()).unwrap()
+        };
+        let (live, dead, unknown) = (LeaseId(1), LeaseId(2), LeaseId(3));
+        for lease in [live, dead] {
+            apply(lease, LeaseStep::Grant(Duration::from_secs(5)), 0);
+        }
+        leases.note_renewal(live, 20 * SECOND);
+        leases.note_renewal(unknown, 20 * SECOND);
+        // An earlier renewal, which has waited for the disk.
+        apply(live, LeaseStep::Renew, SECOND);
+        assert_eq!(leases.overdue(24 * SECOND, 0, 10), [dead]);
+        assert_eq!(leases.overdue(26 * SECOND, 0, 10), [dead, live]);
+        apply(live, LeaseStep::Expire, 26 * SECOND);
+        assert!(leases.0.lock().requested.is_empty());
+    }
 
     #[test]
     fn an_owner_keeps_to_its_share_after_a_reload() {

@@ -250,6 +250,12 @@ impl Replica {
         self.sweeper.leases.get(lease)
     }
 
+    /// Keeps this leader from ending a lease for one TTL. Call it when a renewal arrives: its holder is alive, even if a
+    /// full or stalled disk keeps the renewal out of the log.
+    pub fn note_renewal(&self, lease: LeaseId) {
+        self.sweeper.leases.note_renewal(lease, self.sweeper.stamper.now());
+    }
+
     /// Leases that should be ended, or whose keys remain to be deleted: up to `most` of each. Call it regularly. With `grace`,
     /// it spares the leases whose holders have had no time to renew since this replica began to serve.
     pub fn overdue_leases(&self, most: usize, grace: bool) -> Vec<LeaseId> {

@@ -118,6 +118,7 @@ pub(super) async fn serve(
 ) -> Result<executed::Result> {
     match action {
         Action::Renew(_) | Action::GrantMs(_) => {
+            replica.note_renewal(lease);
             let renewed = step(&service.disk, replica, lease, LeaseStep::Renew).await?;
             return convert::required(
                 convert::executed(renewed, service.cluster.state().epoch())?.result,
