@@ -1,15 +1,21 @@
 //! Compacts the engine when an operator asks for it. A task does the work, because it outlasts any request.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::storage::Storage;
-use crate::engine::{Engine, Family};
 use crate::raft::blocking;
-use crate::types::Result;
+use crate::types::{Kind, Result};
+
+/// How long a compaction is tried again after its first failure. After a full disk, the engine refuses it until the log
+/// has shrunk, RocksDB has noticed the free space, and perhaps the engine has been reopened.
+const RETRY_FOR: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// The state of a node's latest requested compaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,19 +53,11 @@ impl Compaction {
 }
 
 /// Runs until it is dropped.
-pub(super) async fn run(compaction: &Compaction, storage: &Storage) {
+pub(super) async fn run(compaction: &Compaction, storage: &Arc<Storage>) {
     let alive = Arc::new(());
     loop {
         compaction.requested.notified().await;
-        let (engine, alive) = (storage.engine(), Arc::downgrade(&alive));
-        let compact = blocking(move || {
-            // Unflushed data has no size yet. If the flush fails, so does the compaction.
-            drop(engine.flush());
-            let before = size(engine.as_ref())?;
-            engine.compact(&|| alive.strong_count() > 0)?;
-            Ok((before, size(engine.as_ref())?))
-        });
-        let result = compact.await;
+        let result = compact(storage, Arc::downgrade(&alive)).await;
         let (bytes_before, bytes_after) = result.as_ref().ok().copied().unzip();
         let error = result.err().map(|error| error.to_string());
         tracing::info!(bytes_before, bytes_after, error, "the requested compaction has ended");
@@ -68,7 +66,41 @@ pub(super) async fn run(compaction: &Compaction, storage: &Storage) {
     }
 }
 
-fn size(engine: &dyn Engine) -> Result<u64> {
-    let all = |family| engine.approximate_bytes(family, Vec::new()..vec![u8::MAX; 3]);
-    Ok(all(Family::Data)? + all(Family::Meta)?)
+/// Returns the size of the state before and after. The engine stops early once `alive` is gone.
+async fn compact(storage: &Arc<Storage>, alive: Weak<()>) -> Result<(u64, u64)> {
+    let (mut first_size, mut deadline) = (None, None);
+    loop {
+        let (storage, alive) = (storage.clone(), alive.clone());
+        let attempt = blocking(move || {
+            // Unflushed data has no size yet. If the flush fails, so does the compaction.
+            drop(storage.engine().flush());
+            Ok((storage.state_bytes()?, compact_once(&storage, &|| alive.strong_count() > 0)))
+        });
+        let result = attempt.await.and_then(|(before, after)| {
+            let before = *first_size.get_or_insert(before);
+            Ok((before, after?))
+        });
+        let now = Instant::now();
+        match result {
+            Err(error)
+                if error.kind().retryable() && now < *deadline.get_or_insert(now + RETRY_FOR) =>
+            {
+                tracing::debug!(%error, "the requested compaction will be tried again");
+            }
+            result => return result,
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Returns the size of the state afterwards. Blocks.
+fn compact_once(storage: &Storage, wanted: &dyn Fn() -> bool) -> Result<u64> {
+    let engine = storage.engine();
+    engine.compact(wanted).inspect_err(|error| {
+        if error.kind() == Kind::StorageFull {
+            // This needs the least space, and has the engine reopened if an earlier failure is in the way.
+            drop(engine.reclaim(wanted));
+        }
+    })?;
+    storage.state_bytes()
 }

@@ -21,7 +21,12 @@ fn flags(partitions: &str) -> [&str; 3] {
 
 /// A small file system; `None` where the machine lets nobody mount one.
 fn volume(stage: &Stage, name: &str) -> Option<Volume> {
-    match Volume::mount(&stage.path().join(name), MIB) {
+    volume_of(stage, name, MIB)
+}
+
+/// As [`volume`], with so many MiB.
+pub fn volume_of(stage: &Stage, name: &str, mib: u64) -> Option<Volume> {
+    match Volume::mount(&stage.path().join(name), mib) {
         Ok(volume) => Some(volume),
         Err(reason) => {
             // Where it is seen although the test passes.
