@@ -15,12 +15,18 @@ pub(crate) struct Disk {
     pub(crate) storage: Arc<Storage>,
     pub(crate) space: Space,
     pub(crate) stalled: AtomicBool,
+    pub(crate) corrupt_metadata: AtomicBool,
 }
 
 impl Disk {
     /// Whether the disk has stopped completing log writes.
     pub(crate) fn is_stalled(&self) -> bool {
         self.stalled.load(Ordering::Relaxed)
+    }
+
+    /// Whether the last scrub could not read the stored metadata. The node serves from memory, but could not start again.
+    pub(crate) fn has_corrupt_metadata(&self) -> bool {
+        self.corrupt_metadata.load(Ordering::Relaxed)
     }
 
     /// The bytes per second at which this node may copy replicas.

@@ -392,7 +392,8 @@ impl Ground {
             vitals: Mutex::default(),
             policy_confirmed: Mutex::default(),
         });
-        let disk = Arc::new(Disk { storage, space, stalled: AtomicBool::new(false) });
+        let (stalled, corrupt_metadata) = (AtomicBool::new(false), AtomicBool::new(false));
+        let disk = Arc::new(Disk { storage, space, stalled, corrupt_metadata });
         let (options, host) = (Arc::new(self.config.clone()), Arc::new(host));
         let core = Arc::new(Core {
             service: KvService {

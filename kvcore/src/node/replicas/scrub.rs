@@ -1,4 +1,5 @@
-//! Reads the state of every replica here at a limited rate, so that checksums are verified for data that nobody reads.
+//! Reads the state of every replica here, the metadata included, at a limited rate, so that checksums are verified for data
+//! that nobody reads.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::types::config::NodeOptions;
 use crate::types::rate_limit::transfer_time;
-use crate::types::{Error, Kind, PartitionId, Result, Seam};
+use crate::types::{Error, GroupId, Kind, PartitionId, Result, Seam};
 
 /// The longest wait for the first pass. A process that is restarted daily must get its passes too.
 const FIRST_PASS: Duration = Duration::from_secs(600);
@@ -31,12 +32,17 @@ pub(crate) async fn run(
     }
     tokio::time::sleep(config.interval.min(FIRST_PASS)).await;
     loop {
+        scrub_metadata(host, disk, counters, options).await;
         // A random start, so that interrupted passes still cover all partitions in time.
         let mut partitions = Vec::from_iter(cluster.state().table.layout.leaves());
         let first = seam.entropy.next_u64() as usize % partitions.len().max(1);
         partitions.rotate_left(first);
         for partition in partitions {
-            if let Err(error) = scrub(host, disk, counters, options, partition).await {
+            let Some(tag) = host.replica(partition).map(|replica| replica.group().tag()) else {
+                continue;
+            };
+            let present = || host.replica(partition).is_some_and(|it| it.id() == tag.replica);
+            if let Err(error) = scrub(host, disk, counters, options, tag.group, present).await {
                 report(cluster, host, counters, partition, &error);
             }
         }
@@ -45,19 +51,31 @@ pub(crate) async fn run(
     }
 }
 
+/// Corrupt metadata does not stop the node, which has it in memory: its partitions may be needed for a quorum or a backup.
+async fn scrub_metadata(host: &Host, disk: &Disk, counters: &Counters, options: &NodeOptions) {
+    match scrub(host, disk, counters, options, GroupId::Metadata, || true).await {
+        Ok(()) => disk.corrupt_metadata.store(false, Ordering::Relaxed),
+        Err(error) if is_corruption(&error) => {
+            disk.corrupt_metadata.store(true, Ordering::Relaxed);
+            counters.scrub_errors.fetch_add(1, Ordering::Relaxed);
+            tracing::error!(%error, "the scrub found corruption in the metadata, so this node cannot start again; take a backup, then rebuild the node; see docs/recovery.md");
+        }
+        Err(error) => tracing::debug!(%error, "the scrub skipped the metadata"),
+    }
+}
+
+/// Reads the state of a group, for as long as its replica is `present`.
 async fn scrub(
     host: &Host,
     disk: &Disk,
     counters: &Counters,
     options: &NodeOptions,
-    partition: PartitionId,
+    group: GroupId,
+    present: impl Fn() -> bool,
 ) -> Result<()> {
-    let Some(tag) = host.replica(partition).map(|replica| replica.group().tag()) else {
-        return Ok(());
-    };
-    for (family, mut range) in keys::stored(tag.group) {
+    for (family, mut range) in keys::stored(group) {
         // Neither the replica nor a view is held between steps.
-        while host.replica(partition).is_some_and(|replica| replica.id() == tag.replica) {
+        while present() {
             let (engine, rest) = (disk.storage.engine(), range.clone());
             let read = move || {
                 let page = engine.stored_view()?.page(family, rest, false, PAGE)?;
@@ -89,7 +107,7 @@ pub(super) fn report(
     error: &Error,
 ) {
     let Some(replica) = host.replica(partition) else { return };
-    if error.kind() != Kind::Corruption && !error.is_unreadable() {
+    if !is_corruption(error) {
         return tracing::debug!(%partition, %error, "the scrub skipped a replica");
     }
     counters.scrub_errors.fetch_add(1, Ordering::Relaxed);
@@ -101,6 +119,10 @@ pub(super) fn report(
         // Stopping it would make the readable keys unavailable too.
         tracing::error!(%partition, %error, "the scrub found corruption, and no quorum of other replicas can replace this one; see docs/recovery.md");
     }
+}
+
+fn is_corruption(error: &Error) -> bool {
+    error.kind() == Kind::Corruption || error.is_unreadable()
 }
 
 fn is_replaceable(cluster: &ClusterView, replica: &Replica) -> bool {
