@@ -51,6 +51,11 @@ pub(super) fn on_ingestion(error: rocksdb::Error) -> Error {
         .because(error)
 }
 
+/// Whether RocksDB could not make a hard link.
+pub(super) fn is_failed_link(error: &rocksdb::Error) -> bool {
+    error.as_ref().contains("while link file to ")
+}
+
 /// A write or flush that failed.
 pub(super) fn on_write(error: rocksdb::Error) -> Error {
     let (kind, message) = classify_write(error.as_ref());

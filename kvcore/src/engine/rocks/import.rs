@@ -7,7 +7,8 @@
 //! capacity there.
 //!
 //! The working directory is inside the database directory, because hard links need the same file
-//! system. Files left there by a crash are removed when the database is opened.
+//! system. On one without hard links the files are copied instead. Files left there by a crash are
+//! removed when the database is opened.
 
 use std::fs;
 use std::io;
@@ -78,7 +79,7 @@ impl Place {
         Ok(Place { folder })
     }
 
-    /// Gives the file of a run a name here, or copies it from another file system.
+    /// Gives the file of a run a name here, or copies it if it cannot be linked.
     fn link<'a>(&self, number: usize, run: &'a Run) -> Result<Link<'a>> {
         let link = Link { run, path: self.folder.join(format!("{number}.sst")) };
         let Content::File { path, bytes } = &run.content else {
@@ -96,9 +97,7 @@ impl Place {
                 Error::new(Kind::Corruption, "snapshot file is missing or has the wrong size");
             return Err(link.name(error.with("bytes", bytes)));
         }
-        if fs::hard_link(path, &link.path).is_err() {
-            fs::copy(path, &link.path).map_err(|error| link.name(error.into()))?;
-        }
+        link_or_copy(path, &link.path).map_err(|error| link.name(error.into()))?;
         Ok(link)
     }
 }
@@ -143,7 +142,7 @@ fn inspect(place: &Place, ranges: &[Part], links: &[Link<'_>]) -> Result<()> {
 fn look(database: &Rocks, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
     let before = database.live_files().map_err(error::on_inspection)?;
     let second = link.path.with_extension("inspected");
-    fs::hard_link(&link.path, &second)?;
+    link_or_copy(&link.path, &second)?;
     let handle = handle(database, link.run.family)?;
     ingest(database, handle, &second).map_err(error::on_inspection)?;
     let after = database.live_files().map_err(error::on_inspection)?;
@@ -174,11 +173,25 @@ fn look(database: &Rocks, link: &Link<'_>, ranges: &[Part]) -> Result<Span> {
     inspection.end()
 }
 
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
+}
+
 /// Makes a file part of a database, and takes its name away.
 fn ingest(database: &Rocks, family: &ColumnFamily, path: &Path) -> Result<(), rocksdb::Error> {
     let mut options = IngestExternalFileOptions::default();
     options.set_move_files(true);
-    database.ingest_external_file_cf_opts(family, &options, vec![path])
+    match database.ingest_external_file_cf_opts(family, &options, vec![path]) {
+        // RocksDB copies by itself after `EXDEV` and `ENOTSUP`, but FAT and FUSE answer `EPERM` or `ENOSYS`.
+        Err(error) if error::is_failed_link(&error) => {
+            options.set_move_files(false);
+            database.ingest_external_file_cf_opts(family, &options, vec![path])?;
+            // Otherwise it goes with its folder.
+            drop(fs::remove_file(path));
+            Ok(())
+        }
+        moved => moved,
+    }
 }
 
 /// Deletes what is in the ranges, and gets it out of memory: RocksDB would flush what a file overlaps

@@ -73,11 +73,19 @@ pub fn install(dir: &Path, files: &[(&str, String)], force: bool) -> io::Result<
         if force && name != CA_KEY {
             fs::rename(&temporary.0, dir.join(name))?;
         } else {
-            // Unlike a rename, this fails if another process has created the file meanwhile.
-            fs::hard_link(&temporary.0, dir.join(name))?;
+            install_new(&temporary.0, &dir.join(name))?;
         }
     }
     File::open(dir)?.sync_all()
+}
+
+/// Unlike a rename, this fails if another process has created the file meanwhile.
+fn install_new(temporary: &Path, path: &Path) -> io::Result<()> {
+    fs::hard_link(temporary, path).or_else(|_| {
+        // Without hard links, an empty file reserves the name.
+        File::create_new(path)?;
+        fs::rename(temporary, path)
+    })
 }
 
 /// A file that is removed on drop, unless it was renamed.
