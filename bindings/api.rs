@@ -8,7 +8,7 @@
 //! | `since` | function | The C API version that added it. Required |
 //! | `core` | function | The call of the core, if it differs |
 //! | `discardable` | function | Callers may ignore the result. Otherwise a JSON result adds `_json` to the C and C++ names |
-//! | `cpp`, `c_result` | function | The name in C++, or of the output in C, if it differs |
+//! | `c`, `cpp`, `c_result` | function | The name in C after `distkv_client_`, in C++, or of the output in C, if it differs |
 //! | `kotlin_class` | function | The base class of `Client` that declares it. Moving a method breaks compiled programs |
 //! | `swift` | argument | The label, if it differs |
 //! | `core` | record | The name of the core's struct, if it differs |
@@ -18,7 +18,7 @@
 //! that starts with `>>>` is a Python doctest.
 
 // Raise it with the first addition to the C API after a release.
-#![c_api_version = "12"]
+#![c_api_version = "13"]
 
 // --- Records, each after those that it contains. Fields and documentation come from the core's struct. ---
 
@@ -54,6 +54,7 @@ struct UserInfo;
 #[by_hand = "swift"]
 struct AccessList;
 
+struct HealthReport;
 struct MemberLevel;
 struct UpgradeStatus;
 
@@ -246,14 +247,31 @@ fn tune(change: Retune, options: Timeout) -> Tuning {}
 // --- Restarts and upgrades ---
 
 /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member answers and
-/// every replica is up to date.
+/// every replica is up to date. To get an error otherwise, call `require_healthy()`.
 ///
 /// >>> problems = db.health().problems
 #[since = "9"]
 fn health(options: Timeout) -> Problems {}
 
+/// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do not count.
+///
+/// `Kind::Unavailable`, with the problems in its message, if it is not.
+#[since = "13"]
+#[c = "health"]
+#[cpp = "health"]
+fn require_healthy(options: Timeout) {}
+
+/// Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring certificate.
+/// The cluster is healthy only if there are no problems.
+///
+/// >>> db.health_report().warnings[0].endswith("run at least three nodes")
+/// True
+#[since = "13"]
+fn health_report(options: Timeout) -> HealthReport {}
+
 /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be stopped: every
-/// partition and the metadata group keep a quorum without it.
+/// partition and the metadata group keep a quorum without it, and no two members depend on it as their only relay. To get
+/// an error otherwise, call `require_ok_to_stop()`.
 ///
 /// `Kind::NotFound` for an unknown id.
 ///
@@ -262,6 +280,15 @@ fn health(options: Timeout) -> Problems {}
 /// (False, 'the metadata group would have no quorum')
 #[since = "9"]
 fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Problems {}
+
+/// Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a quorum
+/// without it, and no two members depend on it as their only relay.
+///
+/// `Kind::Unavailable`, with the reasons in its message, if it must not be stopped; `Kind::NotFound` for an unknown id.
+#[since = "13"]
+#[c = "ok_to_stop"]
+#[cpp = "ok_to_stop"]
+fn require_ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) {}
 
 /// Returns the cluster's feature level, and the highest level that each member supports. For administrators only.
 ///

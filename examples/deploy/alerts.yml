@@ -19,7 +19,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: Restart the node, or run `distkv remove` if it will not return.
+          description: Restart the node. If it will not return and the others have a quorum, run `distkv remove`.
 
       - alert: DistkvNodeNotReady
         expr: distkv_ready == 0
@@ -36,6 +36,22 @@ groups:
         annotations:
           summary: "Partitions of {{ $labels.job }} lack replicas"
           description: Run `distkv health`, and stop no other node until it passes.
+
+      - alert: DistkvNoFailureTolerated
+        expr: min by (job) (distkv_failures_tolerated) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "One more node failure would stop partitions of {{ $labels.job }}, or its metadata group"
+          description: Start the nodes that are down. Run at least three nodes, with a replication factor of 3 or more.
+
+      - alert: DistkvQuorumInOneZone
+        expr: max by (job) (distkv_groups_dependent_on_one_zone) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of one zone would stop partitions of {{ $labels.job }}, or its metadata group"
+          description: Spread the nodes over at least three zones. `distkv health` names the zone.
 
       - alert: DistkvReplicaLag
         expr: distkv_replica_lag_entries > 10000
@@ -118,6 +134,14 @@ groups:
           summary: "A prefix of {{ $labels.job }} refuses writes"
           description: Run `distkv quota list`, then delete keys or raise the quota.
 
+      - alert: DistkvQuotaRefusals
+        expr: sum by (job) (increase(distkv_quota_refusals_total[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A quota of {{ $labels.job }} keeps refusing requests"
+          description: Run `distkv quota list`, then reduce the use or raise the quota.
+
       - alert: DistkvClockSkew
         expr: max by (job) (distkv_clock_skew_seconds) > 5
         for: 5m
@@ -154,4 +178,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} rejected its new TLS files"
-          description: Fix the file that its log names before the node next restarts.
+          description: A new certificate or revocation may not be in force. Fix the file that its log names before the node next restarts.

@@ -216,3 +216,5 @@ def test_a_failed_check_is_never_true(db: distkv.Client) -> None:
     assert verdict.problems
     assert not verdict
     assert distkv.Verdict([])
+    assert not distkv.HealthReport(problems=("down",), warnings=(), clock_skew_ms=0, backup_age_ms=None)
+    assert distkv.HealthReport(problems=(), warnings=("one node",), clock_skew_ms=0, backup_age_ms=None)

@@ -84,6 +84,7 @@ def test_killing_two_nodes_fires_the_quorum_alert(cluster, prometheus):
     first.stop(signal.SIGKILL)
     wait_for_alert("DistkvNodeDown", "pending")
     wait_for_alert("DistkvUnderReplicated", "pending")
+    wait_for_alert("DistkvNoFailureTolerated", "pending")
     wait_for_alert("DistkvQuorumLost", "inactive")
     wait_until(lambda: survivor.http.status("/readyz") == 200, "readiness with two nodes")
 

@@ -1,10 +1,12 @@
-"""`health` and the metrics report clock skew and the age of the last backup."""
+"""`health` and the metrics report clock skew, the age of the last backup and risks."""
 
+import json
 import time
 from pathlib import Path
 
+import distkv
 import pytest
-from processes import wait_until
+from processes import run, wait_until
 
 
 def test_the_last_backup_is_recorded_once_it_is_complete(site, tmp_path):
@@ -31,3 +33,61 @@ def test_clock_skew_is_a_warning(site):
     for node in site.nodes:
         wait_until(lambda node=node: 99 < site.metric(node, "clock_skew_seconds") <= 100.01, "the metric")
     assert "clocks differ" in site.json("health", "--wait=120")["warnings"][0]
+
+
+def wait_for_warnings(site, *expected):
+    """The command, the library and a status page each give these warnings, and no others."""
+    db = site.connect()
+    sources = [
+        lambda: json.loads(site.attempt("health", "--json").stdout).get("warnings", []),
+        lambda: db.health_report().warnings,
+        lambda: json.loads(site.get(site.nodes[0], "/status.json"))["health"]["warnings"],
+    ]
+
+    def matches(warnings):
+        return len(warnings) == len(expected) and all(any(part in it for it in warnings) for part in expected)
+
+    for source in sources:
+        wait_until(lambda source=source: matches(source()), f"the warnings {expected}")
+    assert site.cli("health", "--wait=120") == "healthy\n"
+
+
+def test_too_few_nodes_and_zones_are_warnings(site):
+    first = site.add_node("--zone=a")
+    wait_for_warnings(site, "run at least three nodes")
+    assert site.metric(first, "failures_tolerated") == 0
+    assert site.metric(first, "groups_dependent_on_one_zone") == 0
+    site.add_node("--zone=a")
+    site.add_node("--zone=b")
+    wait_for_warnings(site, 'zone "a"')
+    assert site.metric(first, "failures_tolerated") == 1
+    assert site.metric(first, "groups_dependent_on_one_zone") == 5
+
+
+def test_the_risks_of_another_node_are_warnings(site):
+    node = site.start(3).nodes[2]
+    wait_for_warnings(site)
+    host = node.address.partition(":")[0]
+    renew = ("certs", "node", host, "--ca", site.ca, "--out", node.tls, "--force")
+    run(node.binary, *renew, "--days=1")
+    wait_for_warnings(site, f"{node.address} has a certificate that expires within")
+    run(node.binary, *renew)
+    wait_for_warnings(site)
+
+    site.replace(node.tls / "identities.json", b"{")
+    wait_for_warnings(site, f"{node.address} has rejected TLS files")
+    assert "rejected TLS files" in site.attempt("ok-to-stop", node.address).stderr
+    (node.tls / "identities.json").unlink()
+
+    db = site.connect(site.add_user("crawler"))
+    site.cli("quota", "rate", "crawler", "1")
+
+    def is_refused():
+        try:
+            db.get_many(["key"] * 5000, timeout=1)
+        except distkv.OverloadedError:
+            return True
+        return False
+
+    wait_until(is_refused, "a refusal")
+    wait_until(lambda: any("because of a quota" in it for it in site.json("health")["warnings"]), "the warning")

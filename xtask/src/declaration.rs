@@ -84,7 +84,7 @@ pub fn parse(tree: &Tree, text: &str) -> Result<Api> {
 }
 
 fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
-    let known = ["since", "core", "discardable", "cpp", "c_result", "kotlin_class"];
+    let known = ["since", "core", "discardable", "c", "cpp", "c_result", "kotlin_class"];
     let mut given = attributes(&item.attrs, &known)?;
     let since = given
         .get("since")
@@ -137,8 +137,9 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
     let (name, discardable) = (item.sig.ident.to_string(), given.contains_key("discardable"));
     let suffix = if form == "json" && !discardable { "_json" } else { "" };
     let (prose, doctest) = doc.split_once("\n\n>>>").unzip();
+    let c_name = given.remove("c").unwrap_or(format!("{name}{suffix}"));
     Ok(Call {
-        c_name: format!("distkv_client_{name}{suffix}"),
+        c_name: format!("distkv_client_{c_name}"),
         cpp_name: given.remove("cpp").unwrap_or(format!("{name}{suffix}")),
         kotlin_class: given.remove("kotlin_class").unwrap_or("Client".into()),
         core: given.remove("core").unwrap_or(format!("{name}({})", names.join(", "))),

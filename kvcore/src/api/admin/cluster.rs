@@ -148,12 +148,20 @@ impl Client {
     }
 
     /// Returns the cluster's problems, one sentence each. Empty if every member responds and every replica is up to
-    /// date.
+    /// date. `Ok` only means that the check ran; [`require_healthy`](Client::require_healthy) fails instead.
     ///
     /// # Errors
     /// As [`ring`](Client::ring).
     pub fn health(&self, options: CallOptions) -> Op<Vec<String>> {
-        self.check(None, &options, |checked| checked.problems)
+        self.check(None, &options, |checked| Ok(checked.problems))
+    }
+
+    /// Succeeds only if the cluster is healthy. Warnings do not count.
+    ///
+    /// # Errors
+    /// `Unavailable` with the problems that [`health`](Client::health) finds; as [`ring`](Client::ring).
+    pub fn require_healthy(&self, options: CallOptions) -> Op<()> {
+        self.check(None, &options, |checked| passed(&checked, "the cluster is not healthy"))
     }
 
     /// As [`health`](Client::health), with warnings, the clock skew and the age of the last backup.
@@ -161,28 +169,45 @@ impl Client {
     /// # Errors
     /// As [`ring`](Client::ring).
     pub fn health_report(&self, options: CallOptions) -> Op<HealthReport> {
-        self.check(None, &options, HealthReport::from)
+        self.check(None, &options, |checked| Ok(checked.into()))
     }
 
     /// Returns the reasons why a member must not be stopped now, one sentence each. Empty if every group keeps a quorum
-    /// without it.
+    /// without it, and no two members depend on it as their only relay. `Ok` only means that the check ran;
+    /// [`require_ok_to_stop`](Client::require_ok_to_stop) fails instead.
     ///
     /// # Errors
     /// `NotFound`; as [`ring`](Client::ring).
     pub fn ok_to_stop(&self, node: NodeId, options: CallOptions) -> Op<Vec<String>> {
-        self.check(Some(node.0), &options, |checked| checked.problems)
+        self.check(Some(node.0), &options, |checked| Ok(checked.problems))
+    }
+
+    /// As [`ok_to_stop`](Client::ok_to_stop), with the warnings about that member. Some keep it from starting again.
+    ///
+    /// # Errors
+    /// `NotFound`; as [`ring`](Client::ring).
+    pub fn ok_to_stop_report(&self, node: NodeId, options: CallOptions) -> Op<HealthReport> {
+        self.check(Some(node.0), &options, |checked| Ok(checked.into()))
+    }
+
+    /// Succeeds only if a member may be stopped now.
+    ///
+    /// # Errors
+    /// `Unavailable` with the reasons that [`ok_to_stop`](Client::ok_to_stop) finds; `NotFound`; as [`ring`](Client::ring).
+    pub fn require_ok_to_stop(&self, node: NodeId, options: CallOptions) -> Op<()> {
+        self.check(Some(node.0), &options, |checked| passed(&checked, "the node must not stop now"))
     }
 
     fn check<T: Send + 'static>(
         &self,
         without: Option<u64>,
         options: &CallOptions,
-        choose: fn(message::Checked) -> T,
+        choose: fn(message::Checked) -> Result<T>,
     ) -> Op<T> {
         let timeout = self.timeout(options);
         self.start(move |client| async move {
             let answer = client.ask_upgraded(message::Check { without }.into(), timeout).await?;
-            message::Checked::try_from(answer).map(choose)
+            message::Checked::try_from(answer).and_then(choose)
         })
     }
 
@@ -245,4 +270,12 @@ impl Client {
 
 fn unexpected() -> Error {
     Error::internal("unexpected response type for an admin request")
+}
+
+/// Turns the problems of a check into an error.
+fn passed(checked: &message::Checked, failure: &str) -> Result<()> {
+    match checked.problems.is_empty() {
+        true => Ok(()),
+        false => Err(Error::new(Kind::Unavailable, failure).because(checked.problems.join("; "))),
+    }
 }

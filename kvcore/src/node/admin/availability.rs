@@ -9,6 +9,9 @@ use crate::node::host::Host;
 use crate::node::rebalance::plan::{decides, propose};
 use crate::types::{NodeId, PartitionId, Result};
 
+/// How many partitions a message lists.
+const LISTED: usize = 16;
+
 /// The partitions with fewer replicas than the cluster could give them.
 pub(crate) fn under_replicated(state: &State) -> impl Iterator<Item = PartitionId> {
     let wanted = state.replication_factor();
@@ -46,4 +49,16 @@ pub(crate) fn leaderless(cluster: &ClusterView, host: &Host) -> Vec<PartitionId>
         !led || !decides(&state, *id, &routable)
     });
     unusable.map(|(id, _)| id).collect()
+}
+
+/// Names partitions in a message, if there are any.
+pub(super) fn list(
+    what: &str,
+    mut partitions: impl Iterator<Item = PartitionId>,
+) -> Option<String> {
+    let mut listed: Vec<_> = partitions.by_ref().take(LISTED).map(|id| id.to_string()).collect();
+    if let more @ 1.. = partitions.count() {
+        listed.push(format!("and {more} more"));
+    }
+    (!listed.is_empty()).then(|| format!("{what}: {}", listed.join(", ")))
 }

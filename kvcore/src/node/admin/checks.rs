@@ -2,27 +2,25 @@
 //!
 //! Both ask all members afresh. A replica counts only if its own node reports it as up to date.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytesize::ByteSize;
 use serde::Serialize;
 
-use super::availability::under_replicated;
+use super::availability::{list, under_replicated};
+use super::links::{self, Links};
+use super::{check_partitions, risks, stop_check};
 use crate::metadata::State;
-use crate::node::context::{ClusterView, Disk};
+use crate::node::context::{Core, Disk};
 use crate::node::health::report;
 use crate::node::host::Host;
-use crate::node::quotas::QuotaUsage;
 use crate::node::rebalance::metadata_voters;
-use crate::node::storage::space::Level;
 use crate::raft::Group;
 use crate::rpc::{convert, message};
-use crate::types::{Error, Kind, NodeId, PartitionId, ReplicaId, Result, level};
+use crate::types::{Error, Kind, NodeId, ReplicaId, Result, level};
 
-/// How many partitions a message lists.
-const LISTED: usize = 16;
 /// A check with less time is not forwarded. Each hop halves its time, so it cannot go round in circles.
 const LEAST_FORWARDED: Duration = Duration::from_millis(500);
 
@@ -35,7 +33,7 @@ const SKEW_WARNING: Duration = Duration::from_secs(5);
 pub struct HealthReport {
     /// What is wrong, one sentence each. Empty if the cluster is healthy.
     pub problems: Vec<String>,
-    /// What needs attention, but does not make the cluster unhealthy.
+    /// What needs attention but does not make the cluster unhealthy, each with its remedy.
     pub warnings: Vec<String>,
     /// The largest difference between the wall clocks of two reachable members; `None` from an older node.
     pub clock_skew_ms: Option<u64>,
@@ -51,11 +49,8 @@ impl From<message::Checked> for HealthReport {
 }
 
 /// Adds what does not fail a check to its problems. Any user may read it, so it names no prefix.
-pub(crate) fn with_warnings(
-    cluster: &ClusterView,
-    quotas: &QuotaUsage,
-    problems: Vec<String>,
-) -> message::Checked {
+fn with_warnings(core: &Core, problems: Vec<String>, risks: Vec<String>) -> message::Checked {
+    let Core { cluster, quotas, .. } = core;
     let (state, skew, mut warnings) = (cluster.state(), cluster.clock_skew(), Vec::new());
     if skew > SKEW_WARNING {
         warnings.push(format!(
@@ -65,11 +60,12 @@ pub(crate) fn with_warnings(
     }
     if let count @ 1.. = quotas.exceeded(&state.quotas) {
         warnings.push(format!(
-            "prefixes that have reached their size quota: {count}; see `distkv quota list`"
+            "prefixes that have reached their size quota: {count}; see `distkv quota list`, then delete keys or raise the quota"
         ));
     }
+    warnings.extend(risks);
     let backup_age_ms =
-        state.last_backup_ms.map(|taken| cluster.pool.wall_ms().saturating_sub(taken));
+        cluster.last_backup_ms().map(|taken| cluster.pool.time().now_ms().saturating_sub(taken));
     message::Checked {
         problems,
         warnings,
@@ -86,17 +82,16 @@ pub(crate) fn current(host: &Host, disk: &Disk) -> Vec<u64> {
     host.groups_that(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
 }
 
-/// What keeps the cluster from being healthy, or from doing `without` a member. Empty if nothing does.
+/// What keeps the cluster from being healthy, or from doing `without` a member.
 ///
 /// # Errors
 /// `NotFound` if `without` is no member.
 pub(crate) async fn check(
-    cluster: &ClusterView,
-    host: &Host,
-    disk: &Disk,
+    core: &Core,
     without: Option<NodeId>,
     timeout: Duration,
-) -> Result<Vec<String>> {
+) -> Result<message::Checked> {
+    let Core { cluster, host, disk, .. } = core;
     // With a stalled disk, the metadata replica here may be out of date.
     if disk.is_stalled() {
         let healthy =
@@ -105,31 +100,10 @@ pub(crate) async fn check(
         if let Some(node) = healthy.filter(|_| timeout >= LEAST_FORWARDED)
             && let Ok(reply) = cluster.pool.node(node).call(asked.into(), timeout / 2).await
         {
-            return Ok(message::Checked::try_from(reply)?.problems);
+            return message::Checked::try_from(reply);
         }
     }
-    let mut pongs =
-        cluster.survey(message::Ping { current: true, ..message::Ping::default() }).await;
-    let (state, full) = (cluster.state(), disk.space.level() > Level::Plenty);
-    for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
-        pong.current = assumed(&state, *node, pong);
-    }
-    pongs.insert(
-        cluster.node,
-        message::Pong {
-            full,
-            stalled: disk.is_stalled(),
-            current: current(host, disk),
-            bytes: report::own(cluster, host, disk).bytes,
-            drain_bytes: cluster.presence.drain_bytes,
-            backs_up: cluster.presence.backs_up,
-            sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
-            ..message::Pong::default()
-        },
-    );
-    let staying = pongs.iter().filter(|(node, _)| Some(**node) != without);
-    let current: BTreeSet<_> =
-        staying.flat_map(|(_, pong)| pong.current.iter().copied().map(ReplicaId)).collect();
+    let (pongs, state) = (survey(core, without.is_some()).await, cluster.state());
     let (metadata, mut problems) = (cluster.metadata.group(), Vec::new());
     let voting = metadata.voters().voters;
     if !metadata.has_working_leader() {
@@ -138,22 +112,16 @@ pub(crate) async fn check(
         problems.push("the metadata group is changing its voters".into());
     }
     if let Some(node) = without {
-        if !state.members.contains_key(&node) {
+        let Some(member) = state.members.get(&node) else {
             return Err(Error::new(Kind::NotFound, "no such member").with("node", node));
-        }
-        if voting.intersection(&current).count() * 2 <= voting.len() {
-            problems.push("the metadata group would have no quorum".into());
-        }
-        let lost = state.table.iter().map(|(id, _)| id).filter(|id| {
-            state.electorates(*id).iter().any(|voters| {
-                voters.iter().any(|voter| voter.node == node)
-                    && voters.iter().filter(|voter| current.contains(&voter.id)).count() * 2
-                        <= voters.len()
-            })
-        });
-        problems.extend(list("partitions that would have no quorum", lost));
-        return Ok(problems);
+        };
+        problems.extend(stop_check::problems(&state, &voting, &pongs, node));
+        // Some of them keep the node from starting again.
+        let risks = risks::of_member(member, &pongs).collect();
+        return Ok(with_warnings(core, problems, risks));
     }
+    let current: BTreeSet<_> =
+        pongs.values().flat_map(|pong| pong.current.iter().copied().map(ReplicaId)).collect();
     problems.extend(
         host.replicas()
             .iter()
@@ -163,7 +131,7 @@ pub(crate) async fn check(
     for member in state.active() {
         let problem = match pongs.get(&member.node) {
             None if state.is_spare(member.node) && !state.holds(member.node) => continue,
-            None => "does not answer; start or remove it",
+            None => no_answer(&state, &voting, &pongs, member.node),
             Some(pong) if pong.full => "has a full disk",
             Some(pong) if pong.stalled => "has a stalled disk; check the disk or stop the node",
             Some(message::Pong { bytes, drain_bytes: Some(limit), .. }) if bytes > limit => {
@@ -203,7 +171,62 @@ pub(crate) async fn check(
         "partitions with a replica that is down, behind or without a leader",
         behind.map(|(id, _)| id),
     ));
-    Ok(problems)
+    Ok(with_warnings(core, problems, risks::warnings(&state, &voting, &pongs)))
+}
+
+/// The reports of the members that answer, and this node's. With `test_links`, each first pings all others.
+async fn survey(core: &Core, test_links: bool) -> BTreeMap<NodeId, message::Pong> {
+    let Core { cluster, host, disk, .. } = core;
+    let (mut pongs, unlinked) = match test_links {
+        true => tokio::join!(links::survey(cluster), links::unlinked(cluster)),
+        false => {
+            let ping = message::Ping { current: true, ..message::Ping::default() };
+            let (pongs, state) = (cluster.survey(ping).await, cluster.state());
+            let others = state.members.keys().filter(|node| **node != cluster.node);
+            let unlinked = others.filter(|node| !pongs.contains_key(node)).map(|it| it.0).collect();
+            (pongs, unlinked)
+        }
+    };
+    let state = cluster.state();
+    for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
+        pong.current = assumed(&state, *node, pong);
+    }
+    let own = report::own(cluster, host, disk);
+    let own = message::Pong {
+        full: own.full,
+        stalled: own.stalled,
+        current: current(host, disk),
+        bytes: own.bytes,
+        closing: own.closing,
+        drain_bytes: own.drain_bytes,
+        backs_up: cluster.presence.backs_up,
+        sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
+        relays: true,
+        unlinked,
+        risks: Some(risks::own(core)),
+        ..message::Pong::default()
+    };
+    pongs.insert(cluster.node, own);
+    pongs
+}
+
+/// The problem of a member that does not answer, with a remedy that can work.
+fn no_answer(
+    state: &State,
+    voting: &BTreeSet<ReplicaId>,
+    pongs: &BTreeMap<NodeId, message::Pong>,
+    node: NodeId,
+) -> &'static str {
+    let alive: BTreeSet<_> = pongs.keys().copied().collect();
+    let votes =
+        state.active().filter(|it| alive.contains(&it.node) && voting.contains(&it.metadata));
+    if Links(pongs).only_others_reach(node) {
+        "does not answer, but other nodes have a link to it; check the node, and its network path to the responding node"
+    } else if votes.count() * 2 > voting.len() && check_partitions(state, node, &alive).is_ok() {
+        "does not answer; start or remove it"
+    } else {
+        "does not answer; start it. Without a quorum it cannot be removed: if it is lost, see docs/recovery.md#lost-quorum"
+    }
 }
 
 /// A level 0 version does not report its replicas one by one. They count if all of them run.
@@ -214,10 +237,21 @@ fn assumed(state: &State, node: NodeId, pong: &message::Pong) -> Vec<u64> {
     hosted.into_iter().filter(|_| running).chain(metadata).map(|replica| replica.0).collect()
 }
 
-fn list(what: &str, mut partitions: impl Iterator<Item = PartitionId>) -> Option<String> {
-    let mut listed: Vec<_> = partitions.by_ref().take(LISTED).map(|id| id.to_string()).collect();
-    if let more @ 1.. = partitions.count() {
-        listed.push(format!("and {more} more"));
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::admin::stop_check::tests::Cluster;
+
+    #[test]
+    fn removal_is_suggested_only_if_it_can_work() {
+        let remedy = |it: Cluster| no_answer(&it.state, &it.voting, &it.pongs, NodeId(3));
+        assert!(remedy(Cluster::new(3, &[1, 2, 3]).down(3)).ends_with("start or remove it"));
+        let no_metadata_quorum = Cluster::new(5, &[1, 4, 5]).down(2).down(3);
+        let no_partition_quorum = Cluster::new(5, &[3, 4, 5]).down(3).down(4);
+        assert!(remedy(no_metadata_quorum).contains("cannot be removed"));
+        assert!(remedy(no_partition_quorum).contains("cannot be removed"));
+        let mut relayed = Cluster::new(3, &[1, 2, 3]).cut(&[(1, 3)]);
+        relayed.pongs.remove(&NodeId(3));
+        assert!(remedy(relayed).contains("network"));
     }
-    (!listed.is_empty()).then(|| format!("{what}: {}", listed.join(", ")))
 }

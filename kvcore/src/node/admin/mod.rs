@@ -5,15 +5,18 @@
 //!
 //! - `status`, `ring_status` and `scaling` define the reports.
 //! - `availability` finds under-replicated and unavailable partitions.
-//! - `checks` implements the cluster-wide health checks.
+//! - `checks` implements the cluster-wide health checks, with `links`, `stop_check` and `risks`.
 //! - `upgrade` reports and raises the feature level.
 
 pub(super) mod access;
 pub(super) mod availability;
 pub(super) mod checks;
+pub(super) mod links;
 pub(super) mod ring_status;
+pub(super) mod risks;
 pub(super) mod scaling;
 pub(super) mod status;
+mod stop_check;
 pub(super) mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -16,6 +16,9 @@ mod presence;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
 pub(super) use self::cluster_view::{ClusterView, Vitals};
 pub(super) use self::departure::Departed;
 pub use self::departure::Departure;
@@ -63,7 +66,7 @@ pub(super) struct KvService {
     pub(super) seam: Seam,
 }
 
-/// What background tasks count for the metrics.
+/// What the node records for the metrics and for `health`.
 #[derive(Default)]
 pub(super) struct Counters {
     /// How often a replica here has become a leader.
@@ -71,4 +74,5 @@ pub(super) struct Counters {
     pub(super) scrub_bytes: AtomicU64,
     pub(super) scrub_passes: AtomicU64,
     pub(super) scrub_errors: AtomicU64,
+    pub(super) last_quota_refusal: Mutex<Option<Instant>>,
 }

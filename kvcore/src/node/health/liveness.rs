@@ -65,7 +65,7 @@ pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed)
 /// whether it is there.
 async fn ask(cluster: &ClusterView, departed: &Departed) {
     let linked = cluster.pool.linked().borrow().clone();
-    let sent_ms = cluster.pool.wall_ms();
+    let (sent_ms, sent) = (cluster.pool.wall_ms(), tokio::time::Instant::now());
     let asked = linked.iter().map(|node| {
         let ping = request::Body::Ping(message::Ping::default());
         let answer = cluster.pool.node(*node).call(ping, PING);
@@ -81,6 +81,7 @@ async fn ask(cluster: &ClusterView, departed: &Departed) {
         };
         cluster.pool.set_relay(node, unlinked);
         if let Ok(reply::Body::Pong(pong)) = answer {
+            cluster.pool.time().learn_from_member(node, &pong, sent.elapsed());
             let clock_offset_ms = clock_offset(pong.time_ms, sent_ms, cluster.pool.wall_ms());
             cluster.vitals.lock().insert(node, Vitals { clock_offset_ms, ..Vitals::from(&pong) });
             cluster.pool.incarnations().set_rejection(node, None);

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use prometheus::{Counter, Gauge, Opts, Registry, Result};
 
+use crate::node::admin::risks::Voters;
 use crate::node::admin::status;
 use crate::node::context::{ClusterView, Core};
 use crate::node::health::report;
@@ -62,6 +63,11 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     let queues =
         Vec::from_iter(leaders.flat_map(|replica| replica.all_queue_stats().unwrap_or_default()));
     let jobs = |of: fn(&QueueStats) -> u64| Some(queues.iter().map(of).sum());
+    let groups = Voters::all(&state, &core.cluster.metadata.group().voters().voters);
+    let routable = core.cluster.routable();
+    let tolerated =
+        groups.iter().map(|group| group.failures_tolerated(|it| routable.contains(&it.node))).min();
+    let zone_dependent = groups.iter().filter_map(|group| group.critical_zone(&state)).count();
     #[rustfmt::skip]
     let table = [
         ("members", count(state.active().count()), "Members of the cluster, without dead ones that hold no replica."),
@@ -71,6 +77,8 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("partitions", Some(status.partitions.into()), "Partitions of the cluster."),
         ("partitions_unavailable", count(status.leaderless), "Partitions for which this node reaches no leader with a quorum."),
         ("partitions_under_replicated", count(under_replicated(&core.cluster)), "Partitions with fewer reachable replicas than they should have."),
+        ("failures_tolerated", tolerated.and_then(count), "How many more nodes may fail before some group has no quorum."),
+        ("groups_dependent_on_one_zone", count(zone_dependent), "Partitions, and the metadata group, that have several voters in one zone and no quorum without it."),
         ("replicas", count(status.replicas), "Replicas on this node."),
         ("replicas_lagging", count(status.lagging), "Replicas of this node that are missing, stopped or behind."),
         ("replicas_corrupt", count(status.damaged), "Corrupt replicas of this node that await replacement."),
@@ -97,11 +105,11 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("watch_polls", led(&|replica| replica.watch_counts().1), "Requests that wait here for changes. Each serves up to 256 watches."),
         ("watch_journal_bytes", sum(&|replica| replica.watch_counts().2), "Size of the history kept for watches in this node's replicas."),
         ("backups_in_progress", count(core.backups.len()), "Backups for which this node holds views."),
-        ("last_backup_timestamp_seconds", Some(state.last_backup_ms.unwrap_or(0) / 1000), "When the last complete backup was taken; 0 if none is recorded."),
+        ("last_backup_timestamp_seconds", Some(core.cluster.last_backup_ms().unwrap_or(0) / 1000), "When the last complete backup was taken; 0 if none is recorded."),
         ("size_quotas_reached", count(core.quotas.exceeded(&state.quotas)), "Prefixes that refuse writes because of their size quota."),
         ("scrub_bytes_total", Some(core.counters.scrub_bytes.load(Ordering::Relaxed)), "Bytes that the background scrub has checked."),
         ("scrub_passes_total", Some(core.counters.scrub_passes.load(Ordering::Relaxed)), "Passes of the scrub over all replicas of this node."),
-        ("scrub_errors_total", Some(core.counters.scrub_errors.load(Ordering::Relaxed)), "Times that the scrub found a replica corrupt or unreadable."),
+        ("scrub_errors_total", Some(core.counters.scrub_errors.load(Ordering::Relaxed)), "Times that the scrub found a replica or the metadata corrupt or unreadable."),
         ("snapshot_received_bytes_total", Some(status.snapshot_bytes_received), "Bytes of snapshots received."),
         ("data_bytes", Some(own.bytes), "Approximate size of this node's replicas; on disk, of what has been flushed."),
         ("wal_bytes", core.disk.storage.wal_bytes(), "Disk space taken by the WAL, preallocated segments included."),

@@ -32,7 +32,7 @@ use crate::node::replicas::quiescence;
 use crate::raft::blocking;
 use crate::rpc::message::{self, reply, request};
 use crate::rpc::operation::{Description, Needs, Priority, describe, weight};
-use crate::rpc::{Answer, Caller, Handler, Monitored, Origin, waits};
+use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Origin, waits};
 use crate::types::access::Principal;
 use crate::types::level;
 use crate::types::log_limit::LogLimit;
@@ -225,12 +225,13 @@ impl Handler for Handlers {
                 core.quotas.admit(&core.cluster.state().quotas, origin.user.as_ref(), execute)
             {
                 self.metrics.quota_refusals.inc();
+                *core.counters.last_quota_refusal.lock() = Some(tokio::time::Instant::now());
                 return failed(error);
             }
             core.sampler.record(origin, execute, &core.seam);
             execute.owner = origin.owner.0;
             if let Some(message::execute::Operation::Reserve(reserve)) = &mut execute.operation {
-                self.reservations.restrict(&core.cluster, &core.seam, origin, reserve);
+                self.reservations.restrict(&core.cluster, origin, reserve);
             }
         }
         let description = describe(&request);
@@ -285,6 +286,10 @@ impl Handler for Handlers {
             Ok(Origin { principal, ip, owner, user, connection: None })
         });
         known.map_err(|error| self.refuse(ip, "connect", error))
+    }
+
+    fn time(&self) -> Option<ClusterTime> {
+        self.core.read().as_ref().map(|core| core.cluster.pool.time().clone())
     }
 
     fn count_rejection(&self) {
@@ -388,15 +393,7 @@ fn serve(
             admin::manage(&core.cluster, asked, timeout).await.map(reply::Body::Managed)
         }),
         request::Body::Check(asked) => Box::pin(async move {
-            let problems = checks::check(
-                &core.cluster,
-                &core.host,
-                &core.disk,
-                asked.without.map(NodeId),
-                timeout,
-            )
-            .await?;
-            Ok(checks::with_warnings(&core.cluster, &core.quotas, problems).into())
+            checks::check(&core, asked.without.map(NodeId), timeout).await.map(Into::into)
         }),
         request::Body::Upgrade(asked) => Box::pin(async move {
             upgrade::run(&core.cluster, &core.disk, asked.finalize, timeout).await.map(Into::into)
@@ -419,6 +416,13 @@ fn serve(
         request::Body::Confirm(asked) => now(confirm(&core.host, &asked).into()),
         request::Body::Quiesce(question) => {
             now(reply::Body::Quiesced(quiescence::answer(&core.host, &question)))
+        }
+        request::Body::Ping(ping) if ping.links => {
+            let pong = pong(&core, requests, caller, &ping);
+            Box::pin(async move {
+                let unlinked = admin::links::unlinked(&core.cluster).await;
+                Ok(message::Pong { unlinked, ..pong }.into())
+            })
         }
         request::Body::Ping(ping) => now(reply::Body::Pong(pong(&core, requests, caller, &ping))),
         request::Body::Join(join) => {

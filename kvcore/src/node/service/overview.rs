@@ -12,7 +12,7 @@ use crate::node::admin::ring_status::parse;
 use crate::node::context::Core;
 use crate::node::metrics::{BUCKETS, Requests};
 use crate::node::{Report, admin};
-use crate::rpc::message;
+use crate::rpc::{convert, message};
 use crate::types::Result;
 
 /// How long a result is reused, so that the number of readers does not affect the cost.
@@ -39,16 +39,18 @@ impl Overview {
 async fn collect(core: &Core, requests: &Requests) -> Result<Value> {
     let Core { cluster, host, disk, .. } = core;
     let (time_ms, own) = (core.seam.clock.wall_ms(), requests.totals());
-    let (described, problems, pongs) = tokio::join!(
+    let uptime_ms = convert::millis(cluster.presence.started.elapsed());
+    let (described, health, pongs) = tokio::join!(
         admin::describe(cluster, host, disk, message::Describe { ring: true, scaling: true }),
-        checks::check(cluster, host, disk, None, TIMEOUT),
+        checks::check(core, None, TIMEOUT),
         cluster.survey(message::Ping { requests: true, ..message::Ping::default() }),
     );
-    let (described, health) = (described?, checks::with_warnings(cluster, &core.quotas, problems?));
+    let (described, health) = (described?, health?);
     let Report { status, ring, .. } = parse(&described.json)?;
-    let others = pongs.into_iter().filter_map(|(node, pong)| Some((node, pong.requests?)));
-    let totals = others.chain([(cluster.node, own)]).map(|(node, it)| {
-        (node.to_string(), json!({ "requests": it.requests, "keys": it.keys, "failures": it.failures, "buckets": it.buckets }))
+    let others =
+        pongs.into_iter().filter_map(|(node, pong)| Some((node, pong.requests?, pong.uptime_ms)));
+    let totals = others.chain([(cluster.node, own, Some(uptime_ms))]).map(|(node, it, uptime_ms)| {
+        (node.to_string(), json!({ "requests": it.requests, "keys": it.keys, "failures": it.failures, "buckets": it.buckets, "uptime_ms": uptime_ms }))
     });
     Ok(json!({
         "time_ms": time_ms,

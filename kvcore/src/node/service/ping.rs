@@ -2,9 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::node::admin::checks;
+use crate::node::admin::{checks, risks};
 use crate::node::context::Core;
-use crate::node::health::report;
+use crate::node::health::{clocks, report};
 use crate::node::metrics::Requests;
 use crate::node::replicas::splitter;
 use crate::rpc::{Caller, convert, message};
@@ -43,8 +43,11 @@ pub(super) fn pong(
         backs_up: cluster.presence.backs_up,
         sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
         time_ms: core.seam.clock.wall_ms(),
+        log_times: clocks::log_times(cluster, host),
         prefix_sizes: core.quotas.own_sizes.lock().clone(),
         requests: ping.requests.then(|| requests.totals()),
+        log_latency_ms: convert::millis(disk.storage.log_latency()),
+        risks: ping.current.then(|| risks::own(core)),
         leaderless: own.leaderless,
         current: if ping.current { checks::current(host, disk) } else { Vec::new() },
         unlinked: cluster

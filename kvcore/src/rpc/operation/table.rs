@@ -72,6 +72,7 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
         Body::Propose(_) | Body::PrepareLevel(_) => (uncounted("metadata"), Member, None, Here, Control),
         Body::SyncAccess(_) => (uncounted("metadata"), Node, None, Here, Control),
         Body::Join(it) => (uncounted("join"), NodeAudited(Audit::Join(it)), None, Here, Control),
+        Body::Ping(it) if it.links => (uncounted("ping"), Node, None, Here, Control),
         Body::Ping(_) => (uncounted("ping"), Node, None, Here, Ping),
 
         Body::Route(_) => (counted(Label::Routes), User, None, Here, Control),

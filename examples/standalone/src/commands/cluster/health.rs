@@ -17,7 +17,7 @@ pub struct Check {
     /// Repeat the check until it passes, for at most this long [default: 300]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "300", value_parser = parse_wait)]
     wait: Option<Seconds>,
-    /// Print a JSON object: ok, problems; for health also warnings, clock_skew_ms, backup_age_ms
+    /// Print a JSON object: ok, problems, warnings, clock_skew_ms, backup_age_ms
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -39,36 +39,36 @@ fn parse_wait(text: &str) -> std::result::Result<Seconds, String> {
 impl OkToStop {
     pub fn run(self) -> Result<ExitCode> {
         self.check.run("ok to stop", |client, options| {
-            Ok((client.ok_to_stop(self.node.of(client)?, options).wait()?, None))
+            client.ok_to_stop_report(self.node.of(client)?, options).wait()
         })
     }
 }
 
 impl Check {
     pub fn health(self) -> Result<ExitCode> {
-        self.run("healthy", |client, options| {
-            client.health_report(options).wait().map(|it| (it.problems.clone(), Some(it)))
-        })
+        self.run("healthy", |client, options| client.health_report(options).wait())
     }
 
     fn run(
         &self,
         verdict: &str,
-        ask: impl Fn(&Client, CallOptions) -> Result<(Vec<String>, Option<HealthReport>)>,
+        ask: impl Fn(&Client, CallOptions) -> Result<HealthReport>,
     ) -> Result<ExitCode> {
         let deadline = Instant::now() + self.wait.map_or(Duration::ZERO, Duration::from);
         let (problems, health) = loop {
             let answer = self.target.connect().and_then(|(client, options)| ask(&client, options));
             let may_pass = answer.as_ref().map_or_else(
                 |error| error.kind().retryable(),
-                |(problems, _)| !problems.is_empty(),
+                |report| !report.problems.is_empty(),
             );
             if !may_pass || Instant::now() >= deadline {
                 match answer {
                     Err(error) if self.json && error.kind().retryable() => {
                         break (vec![error.to_string()], None);
                     }
-                    answer => break answer?,
+                    answer => {
+                        break answer.map(|report| (report.problems.clone(), Some(report)))?;
+                    }
                 }
             }
             thread::sleep(PERIOD);

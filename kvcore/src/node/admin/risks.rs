@@ -1,0 +1,187 @@
+//! What does not affect service yet, but needs attention: the warnings of `health`, and the metrics for the same alerts.
+//!
+//! Anybody may read them on the status page, so they name no prefix, user or file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use itertools::Itertools;
+
+use super::availability::list;
+use super::links::Links;
+use crate::metadata::{Member, State};
+use crate::node::context::Core;
+use crate::placement::Replica;
+use crate::rpc::message::{Pong, Risks};
+use crate::types::{NodeId, PartitionId, ReplicaId};
+
+const DAY: i64 = 86_400;
+/// How long before its expiry a certificate gets a warning. The example alert rules use the same periods.
+const CERTIFICATE_DAYS: i64 = 14;
+const CA_DAYS: i64 = 30;
+/// How long a refusal by a quota is reported.
+const RECENT: Duration = Duration::from_secs(60);
+
+/// The risks that only this node knows of. Its own clock decides when it considers its certificate expired.
+pub(crate) fn own(core: &Core) -> Risks {
+    let tls = core.cluster.pool.security().tls.as_ref();
+    let (certificate, ca) = tls.map(|tls| tls.expiry()).unwrap_or_default();
+    let now = core.cluster.pool.wall_ms() / 1000;
+    let left = |expiry: u64| expiry.wrapping_sub(now).cast_signed();
+    let refused_at = *core.counters.last_quota_refusal.lock();
+    Risks {
+        certificate_seconds_left: certificate.map(left),
+        ca_seconds_left: ca.map(left),
+        tls_rejected: tls.is_some_and(|tls| tls.rejection().is_some()),
+        quota_refused: refused_at.is_some_and(|at| at.elapsed() < RECENT),
+        metadata_corrupt: core.disk.has_corrupt_metadata(),
+    }
+}
+
+/// The voters of a partition or, without one, of the metadata group.
+pub(crate) struct Voters {
+    partition: Option<PartitionId>,
+    replicas: Vec<Replica>,
+}
+
+impl Voters {
+    /// Those of every group. `voting` are the voters of the metadata group.
+    pub(crate) fn all(state: &State, voting: &BTreeSet<ReplicaId>) -> Vec<Voters> {
+        // A removed member votes until the group has changed. The default id is that of no node.
+        let voter = |id: &ReplicaId| {
+            let member = state.members.values().find(|member| member.metadata == *id);
+            Replica { id: *id, node: member.map(|member| member.node).unwrap_or_default() }
+        };
+        let metadata = Voters { partition: None, replicas: voting.iter().map(voter).collect() };
+        let partitions = state
+            .table
+            .iter()
+            .map(|(id, placed)| Voters { partition: Some(id), replicas: placed.replicas.clone() });
+        [metadata].into_iter().chain(partitions).collect()
+    }
+
+    /// How many more of the working replicas may fail.
+    pub(crate) fn failures_tolerated(&self, works: impl Fn(&Replica) -> bool) -> usize {
+        let working = self.replicas.iter().filter(|replica| works(replica)).count();
+        working.saturating_sub(self.replicas.len() / 2 + 1)
+    }
+
+    /// A zone that has several voters, and without which the others are no quorum. Members without a zone share none.
+    pub(crate) fn critical_zone<'a>(&self, state: &'a State) -> Option<&'a str> {
+        let zones =
+            self.replicas.iter().filter_map(|it| state.members.get(&it.node)?.zone.as_deref());
+        let (count, zone) = zones.sorted().dedup_with_count().max()?;
+        (count > 1 && count * 2 >= self.replicas.len()).then_some(zone)
+    }
+}
+
+/// One sentence for each risk, with its remedy.
+pub(super) fn warnings(
+    state: &State,
+    voting: &BTreeSet<ReplicaId>,
+    pongs: &BTreeMap<NodeId, Pong>,
+) -> Vec<String> {
+    let groups = Voters::all(state, voting);
+    let mut warnings = Vec::from_iter(no_failure_tolerated(state, &groups, pongs));
+    let by_zone = groups.iter().filter_map(|group| Some((group.critical_zone(state)?, group)));
+    for (zone, groups) in by_zone.into_group_map().into_iter().sorted_by_key(|(zone, _)| *zone) {
+        warnings.push(format!(
+            "the loss of zone {zone:?} would leave no quorum for {}; spread the nodes over at least three zones",
+            names(&groups)
+        ));
+    }
+    let pairs = pongs.keys().copied().array_combinations();
+    let mut cut = pairs.filter(|&[one, other]| !Links(pongs).connect(one, other));
+    if let Some([one, other]) = cut.next() {
+        let more = match cut.count() {
+            0 => String::new(),
+            count => format!(" (other pairs without one: {count})"),
+        };
+        warnings.push(format!(
+            "nodes {one} and {other} have no link{more}; repair the network between them"
+        ));
+    }
+    warnings.extend(state.active().flat_map(|member| of_member(member, pongs)));
+    warnings
+}
+
+/// The warnings for the risks that a member reports of itself.
+pub(super) fn of_member(
+    member: &Member,
+    pongs: &BTreeMap<NodeId, Pong>,
+) -> impl Iterator<Item = String> {
+    let risks = pongs.get(&member.node).and_then(|pong| pong.risks.as_ref());
+    let named = |risk| format!("node {} at {} {risk}", member.node, member.address);
+    risks.into_iter().flat_map(describe).map(named)
+}
+
+fn no_failure_tolerated(
+    state: &State,
+    groups: &[Voters],
+    pongs: &BTreeMap<NodeId, Pong>,
+) -> Option<String> {
+    let current = BTreeSet::from_iter(pongs.values().flat_map(|pong| &pong.current));
+    let works = |replica: &Replica| current.contains(&replica.id.0);
+    let exposed = Vec::from_iter(groups.iter().filter(|it| it.failures_tolerated(works) == 0));
+    if exposed.is_empty() {
+        return None;
+    }
+    let mut remedies = Vec::new();
+    if state.active().filter(|member| !member.leaving).count() < 3 {
+        remedies.push("run at least three nodes");
+    }
+    if state.scaling().replication_factor < 3 {
+        remedies.push("run `distkv tune --replication-factor 3`");
+    }
+    if remedies.is_empty() || exposed.iter().any(|group| !group.replicas.iter().all(works)) {
+        remedies.push("stop no node until all replicas are up to date");
+    }
+    Some(format!(
+        "no node failure is tolerated by {}; {}",
+        names(&exposed),
+        remedies.join(", and ")
+    ))
+}
+
+fn names(groups: &[&Voters]) -> String {
+    let metadata = groups.iter().any(|group| group.partition.is_none());
+    let partitions = list("partitions", groups.iter().filter_map(|group| group.partition));
+    metadata.then(|| "the metadata group".to_owned()).into_iter().chain(partitions).join(" and ")
+}
+
+fn describe(risks: &Risks) -> Vec<String> {
+    let mut found = Vec::new();
+    if let Some(when) = expiry(risks.certificate_seconds_left, CERTIFICATE_DAYS) {
+        found.push(format!(
+            "has a certificate that {when}; replace it and its key, which needs no restart"
+        ));
+    }
+    if let Some(when) = expiry(risks.ca_seconds_left, CA_DAYS) {
+        found.push(format!(
+            "trusts a CA that {when}; rotate the CA and remove the old one (docs/security.md#rotation)"
+        ));
+    }
+    if risks.tls_rejected {
+        found.push("has rejected TLS files, so a new certificate or revocation may not be in force; correct the file that its log names".into());
+    }
+    if risks.quota_refused {
+        found.push("has refused requests in the last minute because of a quota; see `distkv quota list`, then reduce the use or raise the quota".into());
+    }
+    if risks.metadata_corrupt {
+        found.push("has corrupt metadata on disk, so it cannot start again; take a backup, then restart it with --rebuild (docs/recovery.md#corrupt-node)".into());
+    }
+    found
+}
+
+/// When a certificate expires, if that is within `days`.
+fn expiry(seconds_left: Option<i64>, days: i64) -> Option<String> {
+    Some(match seconds_left.filter(|left| *left < days * DAY)? {
+        ..=0 => "has expired".into(),
+        left if left < 2 * DAY => format!("expires within {} h", (left + 3599) / 3600),
+        left => format!("expires in {} days", left / DAY),
+    })
+}
+
+#[cfg(test)]
+#[path = "risks_test.rs"]
+mod tests;

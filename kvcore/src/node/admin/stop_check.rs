@@ -1,0 +1,99 @@
+//! Decides whether a member may stop, from the replicas and links that the members report.
+//!
+//! A group serves if some node has direct links to a quorum of its up-to-date voters. These then reach each other, at
+//! worst through that node, so whichever has the longest log can be elected. It is not enough that one voter reaches a
+//! quorum through several relays: a voter with a longer log would refuse it, and might reach no quorum itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use itertools::Itertools;
+
+use super::availability::list;
+use super::links::Links;
+use crate::metadata::State;
+use crate::rpc::message::Pong;
+use crate::types::{NodeId, ReplicaId};
+
+/// Why `node` must not stop. `voting` are the voters of the metadata group.
+pub(super) fn problems(
+    state: &State,
+    voting: &BTreeSet<ReplicaId>,
+    pongs: &BTreeMap<NodeId, Pong>,
+    node: NodeId,
+) -> Vec<String> {
+    let links = Links(pongs);
+    let before = Quorums::new(links, |_, _| true);
+    let after = Quorums::new(links, |other, pong| other != node && !pong.closing);
+    let mut problems = Vec::new();
+    if !after.exist(&Vec::from_iter(voting.iter().copied())) {
+        problems.push("the metadata group would have no quorum".into());
+    }
+    let lost = state.table.iter().map(|(id, _)| id).filter(|id| {
+        state.electorates(*id).iter().any(|voters| {
+            let ids = Vec::from_iter(voters.iter().map(|voter| voter.id));
+            !after.exist(&ids)
+                && (voters.iter().any(|voter| voter.node == node) || before.exist(&ids))
+        })
+    });
+    problems.extend(list("partitions that would have no quorum", lost));
+    if !problems.is_empty() {
+        let closing = pongs.iter().filter(|(other, pong)| **other != node && pong.closing);
+        problems.extend(closing.map(|(other, _)| format!("node {other} is shutting down")));
+    }
+    if let Some([one, other]) = only_relayed_by(state, links, node) {
+        problems.push(format!(
+            "nodes {one} and {other} reach each other only through this node; repair the network between them first"
+        ));
+    }
+    if links.only_others_reach(node) {
+        problems.push(
+            "the node is up, but the responding node cannot ask it for its links; use another endpoint"
+                .into(),
+        );
+    }
+    problems
+}
+
+/// Two members that would lose their last route to each other. Even if every group keeps a quorum, the clients of one of
+/// them may not reach it.
+fn only_relayed_by(state: &State, links: Links, node: NodeId) -> Option<[NodeId; 2]> {
+    links.0.get(&node).filter(|pong| pong.relays)?;
+    let others = || state.active().map(|member| member.node).filter(|other| *other != node);
+    let linked = Vec::from_iter(others().filter(|other| links.connect(node, *other)));
+    linked.into_iter().array_combinations().find(|&[one, other]| {
+        let relays =
+            |via| links.relays(via) && links.connect(via, one) && links.connect(via, other);
+        !links.connect(one, other) && !others().any(relays)
+    })
+}
+
+/// The up-to-date replicas and the links of the nodes that remain.
+struct Quorums<'a> {
+    links: Links<'a>,
+    nodes: Vec<NodeId>,
+    holders: BTreeMap<ReplicaId, NodeId>,
+}
+
+impl<'a> Quorums<'a> {
+    fn new(links: Links<'a>, remains: impl Fn(NodeId, &Pong) -> bool) -> Quorums<'a> {
+        let remaining = || links.0.iter().filter(|(node, pong)| remains(**node, pong));
+        let holders = remaining()
+            .flat_map(|(node, pong)| pong.current.iter().map(|id| (ReplicaId(*id), *node)));
+        let nodes = remaining().map(|(node, _)| *node).collect();
+        Quorums { links, nodes, holders: holders.collect() }
+    }
+
+    fn exist(&self, voters: &[ReplicaId]) -> bool {
+        let holders = Vec::from_iter(voters.iter().filter_map(|id| self.holders.get(id).copied()));
+        let reaches_quorum = |node: &NodeId| {
+            let linked = holders.iter().filter(|holder| self.links.connect(*node, **holder));
+            linked.count() * 2 > voters.len()
+        };
+        let relays = self.nodes.iter().filter(|node| self.links.relays(**node));
+        holders.iter().chain(relays).any(reaches_quorum)
+    }
+}
+
+#[cfg(test)]
+#[path = "stop_check_test.rs"]
+pub(super) mod tests;
