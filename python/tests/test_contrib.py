@@ -1,6 +1,9 @@
 """The cache and rate limit adapters. `make test-frameworks` runs the frameworks' own tests on them."""
 
 import asyncio
+import struct
+import time
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 import distkv
@@ -117,6 +120,40 @@ def test_concurrent_hits_get_exactly_the_limit(db, strategy):
     assert limiter.get_window_stats(limit, "ada").remaining == 0
     limiter.clear(limit, "ada")
     assert limiter.hit(limit, "ada", cost=10)
+
+
+@pytest.mark.parametrize("strategy", ["moving-window", "sliding-window-counter"])
+@pytest.mark.parametrize("error", [-9000, 9000])
+def test_a_caller_with_a_wrong_clock_neither_resets_nor_prolongs_a_window(db, monkeypatch, strategy, error):
+    limiter, limit = limits.strategies.STRATEGIES[strategy](Storage(db)), limits.parse("2/hour")
+    assert limiter.hit(limit, "ada")
+    with monkeypatch.context() as patch:
+        patch.setattr(distkv.contrib.limits, "time", types.SimpleNamespace(time=lambda: time.time() + error))
+        assert [limiter.hit(limit, "ada") for _ in range(2)] == [True, False]
+        assert [limiter.hit(limit, "grace") for _ in range(2)] == [True, True]
+    for name in "ada", "grace":
+        assert not limiter.hit(limit, name)
+        assert 3500 < limiter.get_window_stats(limit, name).reset_time - time.time() < 3601
+
+
+@pytest.mark.parametrize("strategy", ["moving-window", "sliding-window-counter"])
+def test_a_window_advances_while_the_callers_clock_stands_still(db, monkeypatch, strategy):
+    monkeypatch.setattr(distkv.contrib.limits, "time", types.SimpleNamespace(time=lambda: 1e9))
+    limiter, limit = limits.strategies.STRATEGIES[strategy](Storage(db)), limits.parse("1/second")
+    started, admitted = time.monotonic(), 0
+    while admitted < 3:
+        assert time.monotonic() - started < 60
+        admitted += limiter.hit(limit, "ada")
+        time.sleep(0.02)
+    assert time.monotonic() - started >= 1.99
+
+
+def test_windows_of_earlier_versions_keep_their_hits(db):
+    storage = Storage(db)
+    db.put(storage._store.key("k") + b"/moving", struct.pack("<dq", time.time() - 5, 1), ttl=60)
+    db.put(storage._store.key("k") + b"/sliding", struct.pack("<dqq", time.time() - 5, 0, 1), ttl=120)
+    for acquire in storage.acquire_entry, storage.acquire_sliding_window_entry:
+        assert [acquire("k", 2, 60) for _ in range(2)] == [True, False]
 
 
 def test_a_failing_storage_reports_it(db):

@@ -93,15 +93,15 @@ class Namespace:
             segment = b"%sha256:" + hashlib.sha256(segment).hexdigest().encode()
         return self.prefix + segment
 
-    def modify(self, key: bytes, change: Callable[[bytes | None], bytes | None], ttl: float | None = None) -> bool:
-        """Atomically replaces a value, unless `change` returns None. Without `ttl` the key keeps its own.
+    def modify(self, key: bytes, change: Callable[[bytes | None], bytes | None]) -> bool:
+        """Atomically replaces a value, unless `change` returns None. The key keeps its TTL.
 
         Conflicting transactions go in order of age, whereas `Client.update` can starve a caller on a busy key.
         """
 
         def rewrite(tx: distkv.Transaction) -> bool:
             if (value := change(tx.get(key))) is not None:
-                tx.put(key, value, ttl=ttl, keep_ttl=ttl is None)
+                tx.put(key, value, keep_ttl=True)
             return value is not None
 
         return self.client.transact(rewrite)
