@@ -26,6 +26,8 @@ pub(super) struct Background {
     pub(super) deletion_counts: DeletionCounts,
     /// Orders the ids of jobs within a millisecond.
     pub(super) jobs: AtomicU16,
+    /// The time in the latest job id.
+    pub(super) job_time_ms: Mutex<u64>,
     pub(super) hub: Hub,
     /// Each task that may have something to release holds a clone.
     releasing: Arc<()>,
@@ -40,6 +42,7 @@ impl Default for Background {
             removed_expiry: AtomicBool::default(),
             deletion_counts: DeletionCounts::default(),
             jobs: AtomicU16::default(),
+            job_time_ms: Mutex::default(),
             hub: Hub::default(),
             releasing: Arc::default(),
             closing: watch::Sender::new(false),

@@ -16,6 +16,7 @@ use super::retry::{self, WhenBlocked};
 use super::routing::layout::KnownLayout;
 use super::routing::way::Way;
 use super::session::Session;
+use crate::rpc::ClusterTime;
 use crate::rpc::message::{self, execute, reply, request};
 use crate::types::{
     Budget, Change, Command, Error, Freshness, Kind, Layout, Limits, Mutation, Outcome, Owner,
@@ -191,6 +192,16 @@ impl Client {
         asked.await
     }
 
+    /// The time to use wherever it is compared with that of another process.
+    pub(super) fn time(&self) -> ClusterTime {
+        match &self.way {
+            Way::Here(peer) => {
+                peer.time().unwrap_or_else(|| ClusterTime::new(self.seam.clock.clone()))
+            }
+            Way::Routed(router) => router.time().clone(),
+        }
+    }
+
     /// The node in this process, or else any member.
     pub(super) fn any_node(&self) -> crate::rpc::Peer {
         match &self.way {
@@ -328,7 +339,7 @@ impl Client {
         mut renew: impl FnMut(&mut Mutation) + Send,
     ) -> Result<T> {
         let deadline = Instant::now() + timeout.min(retry::LONGEST);
-        let mut under_way = self.session.begin(partition, mutation, timeout);
+        let mut under_way = self.session.begin(&self.time(), partition, mutation, timeout);
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let command = &mut under_way.command;

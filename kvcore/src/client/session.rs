@@ -1,9 +1,9 @@
 //! Client sessions for exactly-once writes.
 //!
-//! A command carries a deadline in its partition's log time, which normally matches the local wall
-//! clock. If a wall clock is wrong, or an earlier leader's was, the partition rejects the command
-//! and returns its log time. The client then retries with a corrected deadline, but only if no
-//! attempt can have been applied.
+//! A command carries a deadline in its partition's log time, which the client knows from
+//! [`ClusterTime`]. If that is out of date, the partition rejects the command and returns its log
+//! time. The client then retries with a corrected deadline, but only if no attempt can have been
+//! applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::retry::LONGEST;
+use crate::rpc::ClusterTime;
+use crate::types::clock::advance_log_time;
 use crate::types::{Command, Mutation, Owner, PartitionId, Seam, SessionId, limits};
 
 /// How much longer than the call itself a partition recognizes its retries. It also makes up for
@@ -36,14 +38,15 @@ struct Inner {
 
 impl Inner {
     /// What time it is for a partition, as far as that is known.
-    fn now_ms(&self, partition: Option<PartitionId>) -> u64 {
+    fn now_ms(&self, time: &ClusterTime, partition: Option<PartitionId>) -> u64 {
         let told = partition.and_then(|partition| self.told.lock().get(&partition).copied());
-        told.map_or_else(
-            || self.seam.clock.wall_ms(),
-            |(log_time_ms, at)| {
-                log_time_ms.saturating_add(millis(self.seam.clock.monotonic().saturating_sub(at)))
-            },
-        )
+        let Some((log_time_ms, at)) = told else { return time.log_time_ms(partition) };
+        let passed = self.seam.clock.monotonic().saturating_sub(at);
+        match time.was_read_after(at) {
+            // Nodes of an older version do not report their log times, so the refusal remains a lower bound.
+            true => time.log_time_ms(partition).max(advance_log_time(log_time_ms, passed)),
+            false => log_time_ms.saturating_add(millis(passed)),
+        }
     }
 }
 
@@ -98,6 +101,7 @@ impl Session {
     /// Begins a command to that partition, if it is known which one that is.
     pub(super) fn begin(
         &self,
+        time: &ClusterTime,
         partition: Option<PartitionId>,
         mutation: Mutation,
         timeout: Duration,
@@ -118,7 +122,7 @@ impl Session {
             session,
             sequence,
             lowest_unanswered,
-            not_after_ms: self.0.now_ms(partition).saturating_add(patience_ms),
+            not_after_ms: self.0.now_ms(time, partition).saturating_add(patience_ms),
             owner: Owner::NONE,
             mutation,
         };
@@ -143,6 +147,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::rpc::message::Routes;
+    use crate::types::clock::manual::Manual;
     use crate::types::{Clock, Entropy};
 
     #[derive(Debug, Default)]
@@ -169,9 +175,13 @@ mod tests {
         Session::new(Seam { clock: fixed.clone(), entropy: fixed })
     }
 
+    fn unknown() -> ClusterTime {
+        ClusterTime::new(Arc::new(Fixed::default()))
+    }
+
     fn begin(session: &Session) -> UnderWay {
         let mutation = Mutation::Delete { key: Bytes::from_static(b"k"), if_revision: None };
-        session.begin(Some(PartitionId(1)), mutation, Duration::from_secs(5))
+        session.begin(&unknown(), Some(PartitionId(1)), mutation, Duration::from_secs(5))
     }
 
     #[test]
@@ -185,7 +195,7 @@ mod tests {
         assert_eq!(begin().command.lowest_unanswered, 2);
         assert_eq!(second.command.not_after_ms, 1_000 + 5_000 + 300_000);
         let mutation = Mutation::Delete { key: Bytes::from_static(b"k"), if_revision: None };
-        let endless = session.begin(None, mutation, Duration::MAX);
+        let endless = session.begin(&unknown(), None, mutation, Duration::MAX);
         assert_eq!(endless.command.not_after_ms, 1_000 + 24 * 3_600_000 + 300_000);
     }
 
@@ -197,8 +207,23 @@ mod tests {
         assert_eq!(first.command.not_after_ms, 9_000_000 + 5_000 + 300_000);
         assert_eq!(begin(&session).command.not_after_ms, first.command.not_after_ms);
         let mutation = Mutation::Delete { key: Bytes::from_static(b"k"), if_revision: None };
-        let other = session.begin(Some(PartitionId(2)), mutation, Duration::from_secs(5));
+        let other =
+            session.begin(&unknown(), Some(PartitionId(2)), mutation, Duration::from_secs(5));
         assert_eq!(other.command.not_after_ms, 1_000 + 5_000 + 300_000);
+    }
+
+    #[test]
+    fn a_later_reading_replaces_a_refusal_unless_it_is_lower() {
+        let clock = Manual::at(1_000);
+        let session =
+            Session::new(Seam { clock: clock.clone(), entropy: Arc::new(Fixed::default()) });
+        let (time, partition) = (ClusterTime::new(clock.clone()), Some(PartitionId(1)));
+        begin(&session).date(partition, 9_000_000);
+        clock.pass(1_000);
+        for (time_ms, expected) in [(2_000, 9_000_900), (20_000_000, 20_000_000)] {
+            time.learn_from_routes(&Routes { time_ms, ..Routes::default() }, Duration::ZERO);
+            assert_eq!(session.0.now_ms(&time, partition), expected);
+        }
     }
 
     fn answered(session: &Session) -> Command {

@@ -3,21 +3,41 @@
 //! Log time never decreases, so a command whose session record has expired stays rejected. A leader
 //! whose wall clock is years ahead moves log time forward permanently. That is harmless: log time
 //! keeps advancing from there, so cached responses still expire, and clients are told the current
-//! log time (`client::session`).
+//! log time (`rpc::ClusterTime`, `client::session`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use crate::types::Clock;
+use crate::types::clock::advance_log_time;
 
 /// How far log time has come, for those who do not apply the log themselves.
 #[derive(Clone, Default)]
-pub(super) struct LogTime(Arc<AtomicU64>);
+pub(super) struct LogTime {
+    applied_ms: Arc<AtomicU64>,
+    /// The last value that was read, and when it was first read, on the monotonic clock.
+    seen: Arc<Mutex<(u64, Duration)>>,
+}
 
 impl LogTime {
     pub(super) fn reached(&self, time_ms: u64) {
-        self.0.store(time_ms, Ordering::Relaxed);
+        self.applied_ms.store(time_ms, Ordering::Relaxed);
+    }
+
+    pub(super) fn get(&self) -> u64 {
+        self.applied_ms.load(Ordering::Relaxed)
+    }
+
+    /// Log time as it would be by now without a wall clock. Clients are told this, so a new leader must continue from it.
+    pub(super) fn advanced(&self, now: Duration) -> u64 {
+        let (mut seen, applied_ms) = (self.seen.lock(), self.get());
+        if seen.0 != applied_ms {
+            *seen = (applied_ms, now);
+        }
+        if applied_ms == 0 { 0 } else { advance_log_time(applied_ms, now.saturating_sub(seen.1)) }
     }
 }
 
@@ -40,10 +60,8 @@ impl Calendar {
     /// The time of the next entry.
     pub(super) fn now_ms(&mut self) -> u64 {
         let now = self.clock.monotonic();
-        // A tenth slower than time, so that calendars catch up with one that was ahead by little.
-        let passed = now.saturating_sub(self.since).as_millis() * 9 / 10;
-        let run_on = self.from_ms.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX));
-        let reached = self.log_time.0.load(Ordering::Relaxed);
+        let run_on = advance_log_time(self.from_ms, now.saturating_sub(self.since));
+        let reached = self.log_time.advanced(now);
         if reached > run_on {
             (self.from_ms, self.since) = (reached, now);
         }
@@ -77,6 +95,17 @@ mod tests {
         fn wall_ms(&self) -> u64 {
             self.wall_ms.load(Ordering::Relaxed)
         }
+    }
+
+    #[test]
+    fn a_new_leader_continues_from_the_time_that_clients_are_told() {
+        let (machine, log_time) = (Arc::new(Machine::default()), LogTime::default());
+        let mut calendar = Calendar::new(log_time.clone(), machine.clone());
+        log_time.reached(1 << 40);
+        log_time.advanced(machine.monotonic());
+        machine.pass(100_000_000);
+        let told = log_time.advanced(machine.monotonic());
+        assert_eq!([told, calendar.now_ms()], [(1 << 40) + 90_000_000; 2]);
     }
 
     #[test]

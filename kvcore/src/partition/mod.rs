@@ -29,6 +29,7 @@ mod expiry;
 pub mod fuzzing;
 mod key_groups;
 mod lease;
+mod log_history;
 mod log_time;
 mod prefetch;
 mod propose;

@@ -13,6 +13,7 @@ use super::apply::{Partition, parse_stored};
 use super::elapsed::Stamper;
 use super::expiry::{ExpiryLimit, Sweeper, Waiters};
 use super::lease::Lease;
+use super::log_history::LogHistory;
 use super::log_time::Calendar;
 use super::propose::Proposer;
 use super::read_index::Barrier;
@@ -23,8 +24,8 @@ use super::view::{Moment, Span, Value};
 use super::watch::Feed;
 use crate::engine::{Engine, Family, View, keys};
 use crate::raft::{Confirmer, Group, GroupOptions, LogStore, Staging};
-use crate::rpc::Pool;
 use crate::rpc::waits::Wait;
+use crate::rpc::{ClusterTime, Pool};
 use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
 use crate::types::transaction::{Access, AttemptId};
@@ -74,6 +75,8 @@ pub struct Replica {
     pub(super) deletions: Deletions,
     pub(super) reservations: Reservations,
     pub(super) seam: Seam,
+    pub(super) time: ClusterTime,
+    pub(super) log_history: LogHistory,
     pub(super) barrier: Barrier,
     confirmer: Confirmer,
     lease: Lease,
@@ -107,6 +110,9 @@ impl Replica {
             options.reads.apply,
         );
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
+        let time = options.pool.time().clone();
+        let log_history =
+            LogHistory::new(apply.log_time(), time.clone(), options.seam.clock.clone());
         let (locks, feed) = (apply.locks.clone(), apply.journal.feed.clone());
         let deletions = apply.deletions.clone();
         deletions.skip(options.seam.entropy.next_u64());
@@ -137,6 +143,8 @@ impl Replica {
             locks,
             deletions,
             seam: options.seam,
+            time,
+            log_history,
             barrier,
             confirmer: options.confirmer,
             lease,

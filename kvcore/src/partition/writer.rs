@@ -151,7 +151,13 @@ impl Replica {
 
     /// The priority of an operation that begins now.
     pub fn new_priority(&self) -> Priority {
-        Priority { began_ms: self.seam.clock.wall_ms(), nonce: self.seam.entropy.next_u64() }
+        let began_ms = self.reservations.after_all(self.time.now_ms());
+        Priority { began_ms, nonce: self.seam.entropy.next_u64() }
+    }
+
+    /// The partition's log time, which is meaningful only if it is ahead of cluster time. To be called at least once a second.
+    pub fn log_time_ms(&self) -> u64 {
+        self.log_history.observe()
     }
 
     /// Starts an attempt at two-phase commit, with this partition as its home.

@@ -9,6 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use super::accepted::Accepted;
+use super::cluster_time::ClusterTime;
 use super::message::{reply, request};
 use crate::types::access::Principal;
 use crate::types::{ClusterId, Error, Kind, NodeId, Owner, Result, os};
@@ -85,6 +86,11 @@ pub trait Handler: Send + Sync + 'static {
     /// Why it may not.
     fn authenticate(&self, principal: Result<Principal>, ip: Option<IpAddr>) -> Result<Origin> {
         Ok(Origin { principal: principal?, ip, ..Origin::default() })
+    }
+
+    /// The node's cluster time, for the clients in its process. `None` while it does not serve.
+    fn time(&self) -> Option<ClusterTime> {
+        None
     }
 
     /// Notes that admission control rejected a request.

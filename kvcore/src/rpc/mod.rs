@@ -34,10 +34,12 @@
 //! - `handler` is the interface for requests over links, and `gateway` ([`Front`]) that for public
 //!   RPCs.
 //! - [`message`] and [`convert`] define the wire format, and `operation` describes each request.
+//! - `cluster_time` estimates the members' clocks and the partitions' log times.
 //! - `pacer` decides whether batches are pipelined.
 //! - `fuzzing` exposes the parsers to fuzz tests.
 
 mod accepted;
+mod cluster_time;
 pub mod convert;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -54,6 +56,7 @@ mod security;
 pub(crate) mod waits;
 
 pub use accepted::Accepted;
+pub use cluster_time::ClusterTime;
 pub use gateway::{Call, CoordinationFront, Front, QueuesFront, Reply};
 pub use handler::{Answer, Caller, Handler, Origin};
 pub use http::Monitored;

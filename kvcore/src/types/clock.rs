@@ -27,6 +27,11 @@ pub trait Clock: Send + Sync + Debug {
     }
 }
 
+/// A log time that is ahead of the wall clocks, after some time. It is a tenth slower than they are, so that they catch up.
+pub(crate) fn advance_log_time(time_ms: u64, passed: Duration) -> u64 {
+    time_ms.saturating_add(u64::try_from(passed.as_millis() * 9 / 10).unwrap_or(u64::MAX))
+}
+
 /// Where chance comes from.
 pub trait Entropy: Send + Sync + Debug {
     /// 64 random bits.
@@ -76,5 +81,45 @@ pub(crate) mod still {
     /// Both.
     pub(crate) fn seam() -> Seam {
         Seam { clock: Arc::new(Still), entropy: Arc::new(Still) }
+    }
+}
+
+/// For tests: clocks that move only when told to.
+#[cfg(test)]
+pub(crate) mod manual {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+
+    #[derive(Debug)]
+    pub(crate) struct Manual {
+        wall_ms: AtomicU64,
+        passed_ms: AtomicU64,
+    }
+
+    impl Manual {
+        pub(crate) fn at(wall_ms: u64) -> Arc<Manual> {
+            Arc::new(Manual { wall_ms: wall_ms.into(), passed_ms: 0.into() })
+        }
+
+        /// Advances both clocks.
+        pub(crate) fn pass(&self, ms: u64) {
+            self.wall_ms.fetch_add(ms, Ordering::Relaxed);
+            self.passed_ms.fetch_add(ms, Ordering::Relaxed);
+        }
+
+        pub(crate) fn set_wall(&self, wall_ms: u64) {
+            self.wall_ms.store(wall_ms, Ordering::Relaxed);
+        }
+    }
+
+    impl Clock for Manual {
+        fn monotonic(&self) -> Duration {
+            Duration::from_millis(self.passed_ms.load(Ordering::Relaxed))
+        }
+
+        fn wall_ms(&self) -> u64 {
+            self.wall_ms.load(Ordering::Relaxed)
+        }
     }
 }

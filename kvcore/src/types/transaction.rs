@@ -191,7 +191,7 @@ pub struct AttemptId {
 /// The order in which contending operations get their turn: the lowest first. It affects only fairness.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Priority {
-    /// When the operation began, in Unix milliseconds.
+    /// When the operation began, in Unix milliseconds of cluster time.
     pub began_ms: u64,
     /// Random.
     pub nonce: u64,

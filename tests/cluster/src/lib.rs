@@ -47,7 +47,7 @@ pub use client::{connect, partition_keys, patient};
 pub use cluster::Cluster;
 pub use direct::{Direct, system_seam};
 pub use environment::{Stage, unused_address};
-pub use faults::clock::Calendar;
+pub use faults::clock::{Calendar, client_with_wrong_clock};
 pub use faults::network::Network;
 pub use faults::power::Power;
 pub use faults::proxy::Proxy;

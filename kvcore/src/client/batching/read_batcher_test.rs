@@ -37,6 +37,7 @@ impl Handler for Node {
                 holders: Vec::new(),
                 leaves: Vec::new(),
                 members: vec![member],
+                ..Default::default()
             };
             return async { Ok(routes.into()) }.boxed();
         };

@@ -111,9 +111,10 @@ impl Client {
                 let wait = (!wait.is_zero()).then(|| Box::new((priority, wait)));
                 let acquire =
                     Coordination::Acquire { key: key.clone(), value: value.clone(), ttl, wait };
+                let (weight, acquire) = (acquire.weight(), Mutation::Coordinate(acquire));
                 Unanswered {
-                    _room: self.in_flight.take(acquire.weight())?,
-                    under_way: self.session.begin(partition, Mutation::Coordinate(acquire), limit),
+                    _room: self.in_flight.take(weight)?,
+                    under_way: self.session.begin(&self.time(), partition, acquire, limit),
                     sent: self.seam.clock.monotonic(),
                 }
             }

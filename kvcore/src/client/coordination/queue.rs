@@ -16,6 +16,9 @@ use crate::types::queue::{DeadJob, JobId, JobState, LISTED_JOBS, Phase, QueueSta
 use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, Revision, limits};
 
+/// Cluster time that goes back by more than this was wrong, and job ids follow it.
+const LARGEST_CORRECTION_MS: u64 = 5000;
+
 /// All that it takes to renew or end the claim of a job.
 #[derive(Clone, Debug)]
 pub struct Claim {
@@ -68,6 +71,15 @@ fn schedule(key: Bytes, attempts: u32, delay: Duration) -> Result<(Change, Expir
 }
 
 impl Client {
+    /// The time for a job's id. A small correction of cluster time does not reorder the ids of this client.
+    fn job_time_ms(&self) -> u64 {
+        let (now_ms, mut latest) = (self.time().now_ms(), self.background.job_time_ms.lock());
+        if latest.checked_sub(now_ms).is_none_or(|back| back > LARGEST_CORRECTION_MS) {
+            *latest = now_ms;
+        }
+        *latest
+    }
+
     /// The id of a new job, and the writes that add it to the queue with this prefix.
     ///
     /// # Errors
@@ -86,7 +98,7 @@ impl Client {
             }
             None => {
                 let counter = self.background.jobs.fetch_add(1, Ordering::Relaxed);
-                JobId::new(self.seam.clock.wall_ms(), counter, self.seam.entropy.next_u64())
+                JobId::new(self.job_time_ms(), counter, self.seam.entropy.next_u64())
             }
         };
         let (state, expiry) = schedule(id.state_key(queue), 0, delay)?;

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 pub(crate) use self::seed::RouterSeed;
 use super::layout::KnownLayout;
 use crate::rpc::message::{self, reply};
-use crate::rpc::{Peer, Pool, convert};
+use crate::rpc::{ClusterTime, Peer, Pool, convert};
 use crate::types::config::is_dns_name;
 use crate::types::{ClusterId, Error, Kind, NodeId, PartitionId, Result};
 
@@ -182,6 +182,11 @@ impl Router {
         self.0.layout.clone()
     }
 
+    /// Cluster time, which comes with the routes.
+    pub(in crate::client) fn time(&self) -> &ClusterTime {
+        self.0.pool.time()
+    }
+
     /// Every member.
     pub(in crate::client) fn members(&self) -> Vec<Peer> {
         self.0.picture.read().members.keys().map(|node| self.0.pool.node(*node)).collect()
@@ -341,7 +346,7 @@ impl Router {
 
     /// Asks everybody for routes at once, and takes the first answer.
     async fn look(&self, timeout: Duration) -> Result<()> {
-        let mut peers = self.members();
+        let (mut peers, asked) = (self.members(), Instant::now());
         peers.extend(
             self.0.endpoints.read().iter().map(|endpoint| self.0.pool.address_peer(endpoint)),
         );
@@ -350,7 +355,7 @@ impl Router {
         let mut last = Error::new(Kind::Unavailable, "no node address is known");
         while let Some(answer) = answers.next().await {
             let taken = answer.and_then(|reply| match reply {
-                reply::Body::Routes(routes) => self.take(routes),
+                reply::Body::Routes(routes) => self.take(routes, asked),
                 _ => Err(Error::internal("unexpected reply type for a routing request")),
             });
             match taken {
@@ -369,7 +374,7 @@ impl Router {
 
     /// Takes the first routes from the endpoints, and checks that all that answer belong to one cluster.
     async fn discover(&self, timeout: Duration) -> Result<()> {
-        let endpoints = self.0.endpoints.read().clone();
+        let (endpoints, asked) = (self.0.endpoints.read().clone(), Instant::now());
         let ask = |endpoint: &String| self.ask_routes(self.0.pool.address_peer(endpoint), timeout);
         let mut answers: FuturesUnordered<_> = endpoints.iter().map(ask).collect();
         let mut found = Err(Error::new(Kind::Unavailable, "no node address is known"));
@@ -377,7 +382,7 @@ impl Router {
         let (mut deadline, mut agreeing) = (Instant::now() + timeout + COMPARE, 0);
         while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, answers.next()).await {
             agreeing += usize::from(answer.is_ok());
-            match answer.and_then(|reply| self.take(reply.try_into()?)) {
+            match answer.and_then(|reply| self.take(reply.try_into()?, asked)) {
                 Err(error) if error.kind() == Kind::WrongCluster => {
                     return Err(Error::new(
                         Kind::WrongCluster,
@@ -398,7 +403,7 @@ impl Router {
         found
     }
 
-    fn take(&self, routes: message::Routes) -> Result<()> {
+    fn take(&self, routes: message::Routes, asked: Instant) -> Result<()> {
         let cluster = convert::cluster_id(&routes.cluster)?.ok_or_else(|| {
             Error::new(Kind::Unavailable, "the node has not joined a cluster yet")
         })?;
@@ -426,6 +431,7 @@ impl Router {
             self.0.pool.set_address(NodeId(member.node), &member.address);
         }
         self.0.layout.learn_routes(&routes);
+        self.time().learn_from_routes(&routes, asked.elapsed());
         let nodes = |nodes: Vec<u64>| Vec::from_iter(nodes.into_iter().map(NodeId));
         let mut leaders = Vec::from_iter(routes.leaders.into_iter().map(convert::node_id));
         let mut holders = Vec::from_iter(routes.holders.into_iter().map(|it| nodes(it.nodes)));
@@ -462,8 +468,9 @@ async fn follow_members(router: Weak<Inner>, mut linked: watch::Receiver<BTreeSe
         let Some(router) = router.upgrade().map(Router) else { return };
         // A refresh dials every member, so an open link is tried first.
         if router.is_linked() {
+            let asked = Instant::now();
             let answer = router.anybody().call(message::Route {}.into(), REFRESH).await;
-            if answer.and_then(|reply| router.take(reply.try_into()?)).is_ok() {
+            if answer.and_then(|reply| router.take(reply.try_into()?, asked)).is_ok() {
                 continue;
             }
         }
@@ -493,6 +500,7 @@ mod tests {
             holders: Vec::new(),
             leaves: Vec::new(),
             members: vec![member(1), member(2)],
+            ..Default::default()
         }
     }
 
@@ -517,7 +525,7 @@ mod tests {
     #[tokio::test]
     async fn a_leader_that_an_answer_tells_of_is_asked_next() {
         let router = router();
-        router.take(routes(5, [1, 1])).unwrap();
+        router.take(routes(5, [1, 1]), Instant::now()).unwrap();
         let told = |leader| message::Executed { epoch: 5, leader, ..Default::default() };
         router.heard(Some(PartitionId(1)), &told(0));
         assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))], "nothing was said");
@@ -531,10 +539,13 @@ mod tests {
     #[tokio::test]
     async fn a_picture_does_not_go_back() {
         let router = router();
-        router.take(routes(5, [1, 1])).unwrap();
-        assert_eq!(router.take(routes(4, [2, 2])).unwrap_err().kind(), Kind::Unavailable);
+        router.take(routes(5, [1, 1]), Instant::now()).unwrap();
+        assert_eq!(
+            router.take(routes(4, [2, 2]), Instant::now()).unwrap_err().kind(),
+            Kind::Unavailable
+        );
         assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))]);
-        router.take(routes(5, [2, 1])).unwrap();
+        router.take(routes(5, [2, 1]), Instant::now()).unwrap();
         assert_eq!(leaders(&router), [Some(NodeId(2)), Some(NodeId(1))]);
     }
 }

@@ -26,7 +26,7 @@ pub(in crate::client) struct Turn {
 impl Client {
     /// The turn of an operation that begins now.
     pub(in crate::client) fn turn(&self, timeout: Duration) -> Turn {
-        let (began_ms, nonce) = (self.seam.clock.wall_ms(), self.seam.entropy.next_u64());
+        let (began_ms, nonce) = (self.time().now_ms(), self.seam.entropy.next_u64());
         Turn {
             priority: Priority { began_ms, nonce },
             exempt_at: Instant::now() + timeout.min(LONGEST) / 2,

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use super::Presence;
 use crate::metadata::{Change, Decision, Metadata, State};
-use crate::rpc::Pool;
 use crate::rpc::message::{self, executed, reply, request};
+use crate::rpc::{Pool, convert};
 use crate::types::config::Timers;
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
@@ -97,6 +97,16 @@ impl ClusterView {
             (it.clock_offset_ms.min(least), it.clock_offset_ms.max(most))
         });
         Duration::from_millis(offsets.1.abs_diff(offsets.0))
+    }
+
+    /// When the last backup was taken, in cluster time. It is never later than when this node learned of it, so that a backup
+    /// ages even if the clocks were ahead when it was taken.
+    pub(crate) fn last_backup_ms(&self) -> Option<u64> {
+        let recorded = self.state().last_backup_ms?;
+        let mut seen = self.presence.backup_seen.lock();
+        seen.take_if(|(earlier, _)| *earlier != recorded);
+        let known_for = seen.get_or_insert((recorded, Instant::now())).1.elapsed();
+        Some(recorded.min(self.pool.time().now_ms().saturating_sub(convert::millis(known_for))))
     }
 
     /// The answer to an operation that was executed here.

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::types::config::NodeOptions;
@@ -18,6 +19,8 @@ pub(crate) struct Presence {
     pub(crate) drain_bytes: Option<u64>,
     pub(crate) backs_up: bool,
     pub(crate) sees_other_cluster: AtomicBool,
+    /// The recorded time of the last backup, and since when this node has known it.
+    pub(super) backup_seen: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Presence {
@@ -30,6 +33,7 @@ impl Presence {
             closing: AtomicBool::new(false),
             drain_bytes: options.ephemeral.then_some(drain_bytes),
             sees_other_cluster: AtomicBool::new(false),
+            backup_seen: Mutex::default(),
             backs_up: options.backup.dir.is_some(),
         }
     }

@@ -4,10 +4,12 @@
 //! - `report` builds this node's health report.
 //! - `failover` starts elections when a leader's node is lost.
 //! - `check_quorum` makes a leader without a quorum step down.
+//! - `clocks` keeps cluster time current.
 //! - `disk_monitor` checks free space and the data directory.
 //! - `disk_stall` detects a disk that completes no writes.
 
 pub(super) mod check_quorum;
+pub(super) mod clocks;
 pub(super) mod disk_monitor;
 pub(super) mod disk_stall;
 pub(super) mod failover;

@@ -28,8 +28,8 @@ const RETRY: Duration = Duration::from_secs(60);
 const YIELD: Duration = Duration::from_secs(3);
 /// A backup fails after this long without progress.
 const STALL: Duration = Duration::from_secs(300);
-/// The most that the wall clocks of two members can differ.
-const SKEW_MS: u64 = 300_000;
+/// A backup that began this far in the future shows that the clocks were set back.
+const SKEW_MS: u64 = 10_000;
 /// The characters of a failure that the metadata keeps.
 const FAILURE_CHARS: usize = 500;
 
@@ -62,7 +62,7 @@ pub(super) async fn run(core: Arc<Core>, handlers: Arc<Handlers>) {
         if !preferred && due_since.elapsed() < YIELD {
             continue;
         }
-        let (number, began_ms) = (last.number + 1, cluster.pool.wall_ms());
+        let (number, began_ms) = (last.number + 1, cluster.pool.time().now_ms());
         if cluster.decide(&Change::BeginBackup { number, node, began_ms }, DECIDE).await.is_ok() {
             report(cluster, number, take(&core, &client, dir, number).await).await;
         }
@@ -81,8 +81,7 @@ async fn is_due(cluster: &ClusterView, last: &BackupAttempt, interval: Duration)
             && !pong.and_then(message::Pong::try_from).is_ok_and(|it| it.backs_up);
     }
     let wait = if last.failure.is_some() { interval.min(RETRY) } else { interval };
-    let now_ms = cluster.pool.wall_ms();
-    // The second case is a clock that was set back.
+    let now_ms = cluster.pool.time().now_ms();
     Duration::from_millis(now_ms.saturating_sub(last.began_ms)) >= wait
         || last.began_ms.saturating_sub(now_ms) > SKEW_MS
 }
@@ -90,7 +89,7 @@ async fn is_due(cluster: &ClusterView, last: &BackupAttempt, interval: Duration)
 /// Writes a backup, and only then deletes older ones.
 async fn take(core: &Core, client: &Client, dir: &Path, number: u64) -> Result<()> {
     let (cluster, keep, now_ms) =
-        (core.cluster.id, core.options.backup.keep, core.seam.clock.wall_ms());
+        (core.cluster.id, core.options.backup.keep, core.cluster.pool.time().now_ms());
     let (progress, mut options) = (Arc::new(Notify::new()), BackupOptions::default());
     let notify = progress.clone();
     options.progress = Some(Arc::new(move |_| notify.notify_one()));

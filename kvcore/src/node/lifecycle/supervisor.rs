@@ -18,7 +18,7 @@ use crate::node::admin::access;
 use crate::node::context::{ClusterView, Departed, Departure};
 use crate::node::service::dispatch::Handlers;
 use crate::rpc::message::request;
-use crate::rpc::{Answer, Caller, Handler, Monitored, Peer};
+use crate::rpc::{Answer, Caller, ClusterTime, Handler, Monitored, Peer};
 use crate::types::config::NodeOptions;
 use crate::types::{Error, NodeId, Result, Seam, level};
 
@@ -52,6 +52,10 @@ impl Current {
 impl Handler for Current {
     fn handle(&self, caller: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
         self.0.read().1.handle(caller, request, timeout)
+    }
+
+    fn time(&self) -> Option<ClusterTime> {
+        self.0.read().1.time()
     }
 }
 

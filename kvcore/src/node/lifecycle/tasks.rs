@@ -9,7 +9,9 @@ use super::{backups, discovery, incarnation, removal, settings};
 use crate::node::admin::access;
 use crate::node::compaction;
 use crate::node::context::Core;
-use crate::node::health::{check_quorum, disk_monitor, disk_stall, failover, liveness, report};
+use crate::node::health::{
+    check_quorum, clocks, disk_monitor, disk_stall, failover, liveness, report,
+};
 use crate::node::rebalance::{catch_up, executor, scheduler};
 use crate::node::replicas::{
     log_compaction, quiescence, reclaim, reconciler, scrub, splitter, usage,
@@ -41,6 +43,7 @@ pub(super) fn spawn_all(
     spawn!(compaction::run, [compaction, disk.storage]);
     spawn!(usage::run, [cluster, host, quotas]);
     spawn!(liveness::run, [cluster, disk, departed]);
+    spawn!(clocks::run, [cluster, host]);
     spawn!(executor::run, [cluster, host, disk]);
     spawn!(scheduler::run, [cluster, host, disk]);
     spawn!(splitter::run, [cluster, host, disk, counters]);

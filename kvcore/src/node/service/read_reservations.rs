@@ -1,7 +1,7 @@
 //! Limits how long a user holds back the writers of keys that it cannot write itself.
 //!
 //! Occasional reservations are unrestricted. A user that keeps reserving such keys may do so only during a short part of
-//! each period. The period goes by the wall clock, so that it is the same for all such users and on all nodes.
+//! each period. The period goes by cluster time, so that it is the same for all such users and on all nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::node::context::ClusterView;
 use crate::rpc::Origin;
 use crate::rpc::message::commit_check::Check;
 use crate::rpc::message::{CommitCheck, Reserve};
+use crate::types::Owner;
 use crate::types::access::Permission;
 use crate::types::rate_limit::RateLimiter;
-use crate::types::{Owner, Seam};
 
 /// A token bucket of reserved time: its size, and how many times longer it takes to refill.
 const BURST: Duration = Duration::from_secs(4);
@@ -31,19 +31,13 @@ pub(super) struct ReadReservations(Mutex<BTreeMap<Owner, (Instant, RateLimiter<I
 
 impl ReadReservations {
     /// Shortens a user's reservation, or removes keys from it, if necessary.
-    pub(super) fn restrict(
-        &self,
-        cluster: &ClusterView,
-        seam: &Seam,
-        origin: &Origin,
-        reserve: &mut Reserve,
-    ) {
+    pub(super) fn restrict(&self, cluster: &ClusterView, origin: &Origin, reserve: &mut Reserve) {
         if !origin.principal.may_be_node()
             && let Ok(rights) = cluster.state().policy.rights(&origin.principal)
         {
             let writable: Vec<_> = rights.prefixes(Permission::Write).collect();
             limit(reserve, &writable, |hold| {
-                (!self.charge(origin.owner, hold)).then(|| seam.clock.wall_ms())
+                (!self.charge(origin.owner, hold)).then(|| cluster.pool.time().now_ms())
             });
         }
     }
@@ -62,7 +56,7 @@ impl ReadReservations {
     }
 }
 
-/// `restricted` is given the hold of a reservation with keys that are not writable, and returns the wall clock time if
+/// `restricted` is given the hold of a reservation with keys that are not writable, and returns cluster time if
 /// it must keep to the window.
 fn limit(
     reserve: &mut Reserve,

@@ -2,6 +2,7 @@
 
 use super::join::members;
 use crate::node::context::ClusterView;
+use crate::node::health::clocks;
 use crate::node::host::Host;
 use crate::rpc::{convert, message};
 use crate::types::{PartitionId, Result, Token};
@@ -22,7 +23,10 @@ pub(super) fn routes(cluster: &ClusterView, host: &Host) -> Result<message::Rout
     let roots = (0..layout.roots()).map(|root| route(layout.descend(PartitionId(root), Token(0))));
     let (leaders, holders) =
         roots.map(|it| (it.leader, message::Holders { nodes: it.holders })).unzip();
+    clocks::update(cluster, host);
     Ok(message::Routes {
+        time_ms: cluster.pool.time().now_ms(),
+        log_times: cluster.pool.time().log_times(),
         epoch: state.epoch().0,
         partitions: layout.roots().into(),
         leaders,

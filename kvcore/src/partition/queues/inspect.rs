@@ -1,11 +1,10 @@
 //! Reads the counts and the dead-letter lists of queues.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 
 use super::apply::{Links, Queue};
 use crate::engine::{Family, View, keys};
+use crate::partition::log_history::LogHistory;
 use crate::partition::readers::Readers;
 use crate::partition::records;
 use crate::partition::replica::Replica;
@@ -27,7 +26,7 @@ fn stats(
     group: GroupId,
     prefix: &[u8],
     queue: Queue,
-    now_ms: u64,
+    history: &LogHistory,
 ) -> Result<QueueStats> {
     let first = queue.ready.first.map(|id| links(view, group, prefix, id)).transpose()?;
     Ok(QueueStats {
@@ -35,7 +34,7 @@ fn stats(
         delayed: queue.delayed,
         claimed: queue.claimed,
         dead: queue.dead.length,
-        oldest_age: Duration::from_millis(first.map_or(0, |it| now_ms.saturating_sub(it.since_ms))),
+        oldest_age: first.map(|it| history.age(it.since_ms)).unwrap_or_default(),
     })
 }
 
@@ -52,7 +51,7 @@ impl Replica {
     ) -> Result<(QueueStats, Vec<JobId>)> {
         self.await_queue(&prefix).await?;
         let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
-        let now_ms = self.seam.clock.wall_ms();
+        let history = self.log_history.clone();
         let read = readers.read(move || {
             let queue: Queue =
                 records::decode_or_default(view.get(Family::Meta, &keys::queue(group, &prefix))?)?;
@@ -61,7 +60,7 @@ impl Replica {
                 listed.push(id);
                 next = links(view.as_ref(), group, &prefix, id)?.next;
             }
-            Ok((stats(view.as_ref(), group, &prefix, queue, now_ms)?, listed))
+            Ok((stats(view.as_ref(), group, &prefix, queue, &history)?, listed))
         });
         self.sound(read.await)
     }
@@ -76,12 +75,12 @@ impl Replica {
         }
         let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
         let all = keys::queue(group, &[])..keys::job_links(group, &[]);
-        let (skipped, now_ms) = (all.start.len(), self.seam.clock.wall_ms());
+        let (skipped, history) = (all.start.len(), &self.log_history);
         let found = view.scan(Family::Meta, all, false, COUNTED_QUEUES, limits::PAGE_BYTES)?;
         found
             .iter()
             .map(|(key, value)| {
-                stats(view.as_ref(), group, &key.slice(skipped..), records::decode(value)?, now_ms)
+                stats(view.as_ref(), group, &key.slice(skipped..), records::decode(value)?, history)
             })
             .collect()
     }

@@ -93,6 +93,14 @@ impl Reservations {
         granted
     }
 
+    /// The start time for an operation that arrives now. It is younger than all that have reserved, whatever their clocks said.
+    pub(in crate::partition) fn after_all(&self, now_ms: u64) -> u64 {
+        let all = self.all.lock();
+        let later = all.range(Priority { began_ms: now_ms, nonce: 0 }..);
+        let youngest = later.rev().find(|(_, reservation)| reservation.expires > Instant::now());
+        youngest.map_or(now_ms, |(priority, _)| priority.began_ms.saturating_add(1))
+    }
+
     /// Whether an operation must wait for an older one.
     pub(in crate::partition) fn hold_back(
         &self,
@@ -138,6 +146,18 @@ mod tests {
         assert!(!reservations.hold_back(old, || writing(b"a")));
         tokio::time::advance(LONGEST_HOLD).await;
         assert!(!reservations.hold_back(young, || writing(b"a")));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_operation_waits_for_a_reservation_that_is_dated_in_the_future() {
+        let reservations = Reservations::new(Locks::default());
+        let future = Priority { began_ms: 11_000, nonce: u64::MAX };
+        reservations.add(Owner::NONE, future, writing(b"a"), Duration::MAX);
+        let new = Priority { began_ms: reservations.after_all(1_000), nonce: 0 };
+        assert!(reservations.hold_back(new, || writing(b"a")));
+        assert_eq!(reservations.after_all(12_000), 12_000);
+        tokio::time::advance(LONGEST_HOLD).await;
+        assert_eq!(reservations.after_all(4_000), 4_000);
     }
 
     #[tokio::test(start_paused = true)]

@@ -29,6 +29,7 @@ use self::incarnations::{Incarnations, Sequences};
 use self::peer::Peer;
 use self::slots::{Route, Slots, Target};
 use super::accepted::Accepted;
+use super::cluster_time::ClusterTime;
 use super::gateway::Front;
 use super::grpc;
 use super::handler::{Caller, Handler, Origin};
@@ -67,6 +68,7 @@ pub(super) struct Inner {
     warned: Mutex<Option<Duration>>,
     handler: Mutex<Option<Arc<dyn Handler>>>,
     seam: Seam,
+    time: ClusterTime,
     queue_bytes: usize,
     /// What each connection receives before it is read, in bytes.
     window: u32,
@@ -113,6 +115,7 @@ impl Pool {
             bootstrapping: AtomicBool::new(false),
             warned: Mutex::default(),
             handler: Mutex::new(handler),
+            time: ClusterTime::new(seam.clock.clone()),
             seam,
             queue_bytes: limits.inflight_bytes.min(QUEUE_BYTES),
             window: grpc::window(limits.inflight_bytes),
@@ -150,6 +153,11 @@ impl Pool {
     /// The wall clock of this process, in Unix milliseconds.
     pub(crate) fn wall_ms(&self) -> u64 {
         self.0.seam.clock.wall_ms()
+    }
+
+    /// Cluster time, as this process knows it.
+    pub fn time(&self) -> &ClusterTime {
+        &self.0.time
     }
 
     /// Serves metrics and probes over HTTP until the pool is closed.

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Inner;
 use super::slots::Target;
+use crate::rpc::cluster_time::ClusterTime;
 use crate::rpc::handler::{Caller, Handler, answer};
 use crate::rpc::message::{reply, request};
 use crate::rpc::operation::{Priority, describe};
@@ -75,6 +76,14 @@ impl Peer {
                     Err(error) => Either::Right(Either::Right(future::ready(Err(error)))),
                 }
             }
+        }
+    }
+
+    /// Cluster time, as this process knows it. `None` for a local node that does not serve.
+    pub fn time(&self) -> Option<ClusterTime> {
+        match &self.0 {
+            Way::Local { handler, .. } => handler.time(),
+            Way::Remote { pool, .. } => Some(pool.time.clone()),
         }
     }
 

@@ -16,7 +16,7 @@ const SVG = "http://www.w3.org/2000/svg";
  *   status: {cluster: string, node: string, address: string, version: string, partitions: number, leaderless: number},
  *   ring: {partitions: number, replication_factor: number, nodes: Member[], moves: Move[]},
  *   scaling: {partitions: Partition[], splits: Split[]},
- *   totals: Record<string, Totals>,
+ *   totals: Record<string, Totals & {uptime_ms: number | null}>,
  *   bucket_seconds: number[],
  * }} Overview
  * @typedef {string | number | Node} Content
@@ -90,10 +90,12 @@ function rate(value) {
 function rates(before, now) {
   /** @type {Map<string, Totals>} */
   const found = new Map();
-  const seconds = before ? (now.time_ms - before.time_ms) / 1000 : 0;
   for (const [id, totals] of Object.entries(now.totals)) {
     const earlier = before?.totals[id];
-    if (!earlier || seconds <= 0 || totals.requests < earlier.requests) continue;
+    if (!before || !earlier) continue;
+    // The counts and the uptime come from the same node. One of an older version reports no uptime.
+    const seconds = ((totals.uptime_ms ?? now.time_ms) - (earlier.uptime_ms ?? before.time_ms)) / 1000;
+    if (seconds <= 0 || totals.requests < earlier.requests) continue;
     found.set(id, combine(totals, earlier, (later, first) => (later - first) / seconds));
   }
   return found;

@@ -6,8 +6,17 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
+use kvcore::api::Limits;
+use kvcore::client::{Client, Router, Way};
+use kvcore::rpc::{Certificates, Identity, Pool, Security};
+use kvcore::types::{Clock, Seam};
 use tempfile::NamedTempFile;
+
+use crate::direct::system_seam;
+use crate::tls::credentials;
 
 /// Where Debian has the layer, below the folder of each architecture.
 const LAYER: &str = "faketime/libfaketimeMT.so.1";
@@ -55,6 +64,35 @@ impl Calendar {
             ("NO_FAKE_STAT", "1".into()),
         ]
     }
+}
+
+/// A clock whose wall time is ahead by so many seconds.
+#[derive(Debug)]
+struct Shifted(Arc<dyn Clock>, i64);
+
+impl Clock for Shifted {
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
+    }
+
+    fn wall_ms(&self) -> u64 {
+        self.0.wall_ms().saturating_add_signed(self.1 * 1000)
+    }
+}
+
+/// A thin client in this process whose wall clock is so many seconds ahead, or behind if that is negative.
+///
+/// # Panics
+/// If it cannot connect.
+pub async fn client_with_wrong_clock(endpoints: &str, seconds: i64) -> Client {
+    let (right, limits) = (system_seam(), Limits::default());
+    let seam = Seam { clock: Arc::new(Shifted(right.clock, seconds)), entropy: right.entropy };
+    let tls = Certificates::load(&credentials(endpoints).tls, None).await.unwrap();
+    let security = Security { tls, ..Security::default() };
+    let pool = Pool::with_security(Identity::default(), None, &limits, seam.clone(), security);
+    let endpoints = endpoints.split(',').map(str::to_owned).collect();
+    let router = Router::connect(pool, endpoints, Duration::from_secs(30)).await.unwrap();
+    Client::new(Way::Routed(router), limits, seam)
 }
 
 fn layer() -> PathBuf {

@@ -5,13 +5,15 @@
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster::{
-    Calendar, Cluster, End, Load, Plan, Proxy, Seat, Stage, binary, connect, eventually, patient,
+    Calendar, Cluster, Direct, End, Load, Plan, Proxy, Seat, Stage, binary,
+    client_with_wrong_clock, connect, eventually, patient,
 };
-use kvcore::api::{Bytes, CallOptions, Client, PartitionId, Revision};
+use kvcore::api::{BackupOptions, Bytes, CallOptions, Client, PartitionId, Revision};
 use kvcore::types::Token;
+use tokio::runtime::Builder;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const YEAR: i64 = 365 * 24 * 3600;
@@ -75,6 +77,120 @@ fn a_node_or_a_client_that_starts_with_a_wrong_calendar_is_served() {
         }
         assert_eq!(seat.ask_to_end("TERM").status.code(), Some(0));
     }
+}
+
+fn runtime() -> tokio::runtime::Runtime {
+    Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+}
+
+/// Changes a key in a slow transaction, again and again, until both clients have committed a few.
+async fn take_turns(client: &kvcore::client::Client, own: &AtomicU64, other: &AtomicU64) {
+    let (key, begun) = (Bytes::from("busy"), Instant::now());
+    while own.load(Ordering::Relaxed).min(other.load(Ordering::Relaxed)) < 3 {
+        assert!(begun.elapsed() < PATIENCE, "{own:?} commits, and {other:?} of the other client");
+        let mut attempt = Some(client.begin_transaction(PATIENCE));
+        while let Some(transaction) = attempt {
+            transaction.get_many(std::slice::from_ref(&key)).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            transaction.write(key.clone(), Some("0".into())).unwrap();
+            attempt = transaction.finish(true).await.unwrap();
+        }
+        own.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn transactions_on_a_busy_key_take_turns_whatever_their_clients_clocks_say() {
+    let stage = Stage::new();
+    let cluster = Cluster::of(&stage, 1, &["--partitions=1"]);
+    let endpoints = cluster.endpoints();
+    let (plain, over) = (patient(&endpoints), AtomicBool::new(false));
+    thread::scope(|scope| {
+        let _end = End(&over);
+        scope.spawn(|| {
+            while !over.load(Ordering::Relaxed) {
+                plain.increment("busy".into(), 1, CallOptions::default()).wait().unwrap();
+                thread::sleep(Duration::from_millis(5));
+            }
+        });
+        runtime().block_on(async {
+            let fast = client_with_wrong_clock(&endpoints, 3600).await;
+            let slow = client_with_wrong_clock(&endpoints, -3600).await;
+            let (first, second) = (AtomicU64::new(0), AtomicU64::new(0));
+            tokio::join!(take_turns(&fast, &first, &second), take_turns(&slow, &second, &first));
+            // Without turns, the slow clock would commit throughout the other's wait.
+            let counts = [first.into_inner(), second.into_inner()];
+            assert!(counts.iter().all(|count| *count < 30), "{counts:?}");
+        });
+    });
+}
+
+#[test]
+fn first_writes_get_through_a_failover_after_a_jump_and_with_wrong_clocks() {
+    let stage = Stage::new();
+    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).with_calendar());
+    let mut cluster = Cluster::found(seats.collect(), &["--partitions=1"]);
+    let (endpoints, key, runtime) = (cluster.endpoints(), Bytes::from("n"), runtime());
+    let writer = patient(&endpoints);
+    cluster.seats.iter().for_each(|seat| seat.calendar().set(3 * 3600));
+    writer.increment(key.clone(), 1, CallOptions::default()).wait().unwrap();
+    cluster.seats.iter().for_each(|seat| seat.calendar().set(0));
+    eventually(PATIENCE, "every node to report the log time", || {
+        cluster.seats.iter().try_for_each(|seat| {
+            let routes = Direct::to(&seat.address).routes().map_err(|error| error.to_string())?;
+            let ahead = routes.log_times.iter().any(|it| it.time_ms > routes.time_ms + 3_600_000);
+            ahead.then_some(()).ok_or(format!("{routes:?}"))
+        })
+    });
+    let clients = [0, YEAR, -YEAR].map(|seconds| {
+        let client = runtime.block_on(client_with_wrong_clock(&endpoints, seconds));
+        // This opens the link to the leader, and tells nothing of its log time.
+        let read = async { client.begin_transaction(PATIENCE).get_many(&["n".into()]).await };
+        runtime.block_on(read).unwrap();
+        client
+    });
+    let leader = eventually(PATIENCE, "a leader", || {
+        let leads = |seat: &Seat| seat.led().is_ok_and(|led| !led.is_empty());
+        cluster.seats.iter().position(leads).ok_or("there is none".to_owned())
+    });
+    cluster.seats[leader].pause();
+    let writes = clients.map(|client| {
+        let key = key.clone();
+        runtime.spawn(
+            async move { client.increment(None, key, 1, Default::default(), PATIENCE).await },
+        )
+    });
+    let mut sums = writes.map(|write| runtime.block_on(write).unwrap().unwrap().0);
+    cluster.seats[leader].wake();
+    sums.sort_unstable();
+    assert_eq!(sums, [2, 3, 4]);
+}
+
+#[test]
+fn the_ages_of_jobs_and_backups_grow_after_a_jump_and_do_not_include_it() {
+    let stage = Stage::new();
+    let mut seat = stage.seat("node").with_calendar().with(&["--partitions=1"]);
+    seat.start();
+    let (client, options, begun) = (patient(&seat.address), CallOptions::default, Instant::now());
+    let enqueue = |queue: &'static str| {
+        client.enqueue(queue.into(), "job".into(), Duration::ZERO, options()).wait().unwrap();
+    };
+    enqueue("before");
+    seat.calendar().set(3600);
+    enqueue("during");
+    let backup_ms = || client.health_report(options()).wait().unwrap().backup_age_ms.unwrap();
+    // Routes make the node read its clock.
+    Direct::to(&seat.address).routes().unwrap();
+    client.backup(stage.path().join("backup"), BackupOptions::default()).wait().unwrap();
+    seat.calendar().set(0);
+    enqueue("after");
+    eventually(PATIENCE, "every age to reach a second", || {
+        let jobs = ["before", "during", "after"]
+            .map(|queue| client.queue_stats(queue.into(), options()).wait().unwrap().oldest_age);
+        let ages = [&jobs[..], &[Duration::from_millis(backup_ms())]].concat();
+        assert!(ages.iter().all(|age| *age < begun.elapsed() + PATIENCE), "{ages:?}");
+        ages.iter().all(|age| age.as_secs() >= 1).then_some(()).ok_or(format!("{ages:?}"))
+    });
 }
 
 const PARTITIONS: u16 = 8;

@@ -33,6 +33,7 @@ impl RouterSeed {
         for (node, address) in &members {
             pool.set_address(*node, address);
         }
+        pool.time().inherit(parent.pool.time());
         let router = Router::new(pool.clone(), endpoints);
         router.0.layout.set_roots(self.roots);
         *router.0.picture.write() =

@@ -62,7 +62,7 @@ pub(super) async fn take(
     (partitions.iter().copied())
         .zip(&holders)
         .for_each(|(partition, node)| cut.led.entry(*node).or_default().push(partition));
-    let created_ms = service.seam.clock.wall_ms();
+    let created_ms = cluster.pool.time().now_ms();
     let taken = async {
         let revision = cut.take(pause_ms).await?;
         access::sync(&service.cluster).await?;

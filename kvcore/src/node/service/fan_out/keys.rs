@@ -62,7 +62,8 @@ impl Named<'_> {
     pub(super) async fn values(self, many: message::GetMany) -> Result<message::Values> {
         let stale = Consistency::from_number(many.consistency)? == Consistency::Stale;
         let (seam, give_up) = (&self.service.seam, Instant::now() + self.timeout / 2);
-        let priority = Priority { began_ms: seam.clock.wall_ms(), nonce: seam.entropy.next_u64() };
+        let began_ms = self.service.cluster.pool.time().now_ms();
+        let priority = Priority { began_ms, nonce: seam.entropy.next_u64() };
         let mut reserved = false;
         let read = loop {
             let values = match self.read(&many).await {

@@ -78,7 +78,7 @@ async fn whole(core: &Core, action: Action, timeout: Duration) -> Result<Bytes> 
         }
         Action::BackupDone(created_ms) => {
             // A time in the future would silence the alert about old backups.
-            let created_ms = created_ms.min(core.seam.clock.wall_ms());
+            let created_ms = created_ms.min(core.cluster.pool.time().now_ms());
             json(
                 &core
                     .cluster

@@ -1,0 +1,38 @@
+//! Keeps this node's [cluster time](crate::rpc::ClusterTime) current.
+
+use std::time::Duration;
+
+use crate::node::context::ClusterView;
+use crate::node::host::Host;
+use crate::rpc::message;
+
+const PERIOD: Duration = Duration::from_millis(500);
+/// A time counts as ahead of cluster time from this many milliseconds on. Deadlines have room for far more.
+const AHEAD_MS: u64 = 10_000;
+
+/// Runs until it is dropped.
+pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
+    loop {
+        update(cluster, host);
+        // This notes when a new backup became known.
+        cluster.last_backup_ms();
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// Combines the members' last reports with this node's current clock and log times.
+pub(crate) fn update(cluster: &ClusterView, host: &Host) {
+    let (state, own) = (cluster.state(), log_times(cluster, host));
+    cluster.pool.time().update(&cluster.reachable(), &state.table.layout, &own);
+}
+
+/// The replicas here whose log time is ahead of cluster time.
+pub(crate) fn log_times(cluster: &ClusterView, host: &Host) -> Vec<message::LogTime> {
+    // Cluster time lags for a moment after the wall clocks were set back.
+    let now_ms = cluster.pool.time().now_ms().min(cluster.pool.wall_ms());
+    let all = host.replicas().into_iter().map(|replica| message::LogTime {
+        partition: replica.partition().0.into(),
+        time_ms: replica.log_time_ms(),
+    });
+    all.filter(|it| it.time_ms.saturating_sub(now_ms) > AHEAD_MS).collect()
+}

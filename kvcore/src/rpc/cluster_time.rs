@@ -1,0 +1,178 @@
+//! Cluster time: the median of the members' wall clocks, as one process knows it.
+//!
+//! Times that are compared across processes use it in place of the local wall clock. A node learns the members' clocks from
+//! their pongs, and a thin client learns the result with its routes. The log times that are ahead of it travel the same way.
+//! Between two readings it advances with the monotonic clock. It is an estimate and may step back, so safety never depends on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, RwLock};
+
+use super::{convert, message};
+use crate::types::{Clock, Layout, NodeId, PartitionId};
+
+/// Covers the rounding of the clocks to milliseconds.
+const ROUNDING_MS: i128 = 2;
+
+/// Two clocks that are further apart than this are not merely skewed: one has jumped.
+const JUMP_MS: u64 = 300_000;
+
+/// The estimate of one process. Clones share it.
+#[derive(Clone)]
+pub struct ClusterTime(Arc<Inner>);
+
+struct Inner {
+    clock: Arc<dyn Clock>,
+    /// `None` until a node has reported its time, which older versions do not.
+    known: RwLock<Option<Reading>>,
+    members: Mutex<BTreeMap<NodeId, Reading>>,
+}
+
+/// What another process has reported.
+#[derive(Clone)]
+struct Reading {
+    /// When it arrived, on the monotonic clock.
+    at: Duration,
+    /// The least and the most by which the reported clock is ahead of the monotonic clock here, in milliseconds.
+    least: i128,
+    most: i128,
+    /// The log times that were well ahead of cluster time.
+    log_times: BTreeMap<PartitionId, u64>,
+}
+
+impl Reading {
+    fn new(time_ms: u64, at: Duration, round_trip: Duration) -> Reading {
+        let least = i128::from(time_ms) - i128::from(convert::millis(at));
+        let most = least + i128::from(convert::millis(round_trip));
+        Reading { at, least, most, log_times: BTreeMap::new() }
+    }
+
+    fn with(self, log_times: &[message::LogTime]) -> Reading {
+        let log_times =
+            log_times.iter().map(|it| (convert::partition_id(it.partition), it.time_ms));
+        Reading { log_times: log_times.collect(), ..self }
+    }
+
+    /// The reported clock at a later time. If the local wall clock agrees with the reading, it is the more precise one.
+    fn time_ms(&self, now: Duration, wall_ms: u64) -> u64 {
+        let now_ms = i128::from(convert::millis(now));
+        let possible = self.least - ROUNDING_MS..=self.most + ROUNDING_MS;
+        match possible.contains(&(i128::from(wall_ms) - now_ms)) {
+            true => wall_ms,
+            false => u64::try_from((now_ms + self.least).max(0)).unwrap_or(u64::MAX),
+        }
+    }
+
+    fn log_times(&self, now: Duration) -> impl Iterator<Item = (PartitionId, u64)> {
+        let passed = convert::millis(now.saturating_sub(self.at));
+        self.log_times.iter().map(move |(id, time_ms)| (*id, time_ms.saturating_add(passed)))
+    }
+}
+
+impl ClusterTime {
+    /// One that follows the local wall clock until it learns otherwise.
+    pub fn new(clock: Arc<dyn Clock>) -> ClusterTime {
+        ClusterTime(Arc::new(Inner { clock, known: RwLock::default(), members: Mutex::default() }))
+    }
+
+    /// Cluster time in Unix milliseconds.
+    pub fn now_ms(&self) -> u64 {
+        self.log_time_ms(None)
+    }
+
+    /// A partition's log time, as far as it is known; cluster time without a partition.
+    pub fn log_time_ms(&self, partition: Option<PartitionId>) -> u64 {
+        let (now, wall_ms) = (self.0.clock.monotonic(), self.0.clock.wall_ms());
+        let Some(known) = &*self.0.known.read() else { return wall_ms };
+        let passed = convert::millis(now.saturating_sub(known.at));
+        let ahead = partition.and_then(|partition| known.log_times.get(&partition));
+        known.time_ms(now, wall_ms).max(ahead.map_or(0, |time_ms| time_ms.saturating_add(passed)))
+    }
+
+    /// Whether there was a reading after that time of the monotonic clock.
+    pub(crate) fn was_read_after(&self, time: Duration) -> bool {
+        self.0.known.read().as_ref().is_some_and(|known| known.at > time)
+    }
+
+    /// The log times that are well ahead of cluster time.
+    pub(crate) fn log_times(&self) -> Vec<message::LogTime> {
+        let (now, known) = (self.0.clock.monotonic(), self.0.known.read());
+        let all = known.iter().flat_map(|known| known.log_times(now));
+        all.map(|(id, time_ms)| message::LogTime { partition: id.0.into(), time_ms }).collect()
+    }
+
+    /// For a thin client: takes the times that came with routes.
+    pub(crate) fn learn_from_routes(&self, routes: &message::Routes, round_trip: Duration) {
+        if routes.time_ms == 0 {
+            return;
+        }
+        let now = self.0.clock.monotonic();
+        let mut new = Reading::new(routes.time_ms, now, round_trip).with(&routes.log_times);
+        let mut known = self.0.known.write();
+        // A slow answer must not make a consistent estimate less precise.
+        if let Some(old) =
+            known.as_ref().filter(|old| old.least <= new.most && new.least <= old.most)
+        {
+            (new.least, new.most) = (new.least.max(old.least), new.most.min(old.most));
+        }
+        *known = Some(new);
+    }
+
+    /// For a forked child: takes its parent's estimate, unless the fork has left that locked.
+    pub(crate) fn inherit(&self, parent: &ClusterTime) {
+        *self.0.known.write() = parent.0.known.try_read().and_then(|known| known.clone());
+    }
+
+    /// For a node: notes the times of a member, for the next [`update`](ClusterTime::update).
+    pub(crate) fn learn_from_member(
+        &self,
+        node: NodeId,
+        pong: &message::Pong,
+        round_trip: Duration,
+    ) {
+        if pong.time_ms != 0 {
+            let reading = Reading::new(pong.time_ms, self.0.clock.monotonic(), round_trip);
+            self.0.members.lock().insert(node, reading.with(&pong.log_times));
+        }
+    }
+
+    /// For a node: combines its own clock and log times with those of the reachable members.
+    pub(crate) fn update(
+        &self,
+        reachable: &BTreeSet<NodeId>,
+        layout: &Layout,
+        own: &[message::LogTime],
+    ) {
+        let mut members = self.0.members.lock();
+        members.retain(|node, _| reachable.contains(node));
+        let (now, wall_ms) = (self.0.clock.monotonic(), self.0.clock.wall_ms());
+        let own = Reading::new(wall_ms, now, Duration::ZERO).with(own);
+        let all = || members.values().chain([&own]);
+        let mut clocks = Vec::from_iter(all().map(|it| it.time_ms(now, wall_ms)));
+        clocks.sort_unstable();
+        let median = median(&clocks, self.now_ms());
+        let mut known = Reading::new(median, now, Duration::ZERO);
+        for (leaf, time_ms) in all().flat_map(|it| it.log_times(now)) {
+            // A client may not know of a split yet.
+            for partition in layout.ancestry(leaf) {
+                let latest = known.log_times.entry(partition).or_default();
+                *latest = time_ms.max(*latest);
+            }
+        }
+        *self.0.known.write() = Some(known);
+    }
+}
+
+/// The median of sorted clocks. Of two in the middle, all nodes take the later one, unless it has jumped.
+fn median(clocks: &[u64], before: u64) -> u64 {
+    let at = |index: usize| clocks.get(index).copied().unwrap_or(before);
+    let (earlier, later) = (at(clocks.len().saturating_sub(1) / 2), at(clocks.len() / 2));
+    let jumped = later - earlier > JUMP_MS && earlier.abs_diff(before) < later.abs_diff(before);
+    if jumped { earlier } else { later }
+}
+
+#[cfg(test)]
+#[path = "cluster_time_test.rs"]
+mod tests;
