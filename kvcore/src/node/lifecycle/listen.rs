@@ -8,6 +8,7 @@ use tokio::net::TcpListener;
 
 use crate::node::service::dispatch::Handlers;
 use crate::node::service::gateway::Front;
+use crate::node::storage::directory::revocations_file;
 use crate::node::storage::identity::Identity;
 use crate::raft::blocking;
 use crate::rpc::{self, Certificates, Pool, Security};
@@ -35,8 +36,12 @@ pub(super) async fn listen(
         None => (None, None),
     };
     let address = config.advertise.clone().unwrap_or_else(|| bound.to_string());
+    let remembered = match config.data_dir.clone().filter(|_| config.tls.is_enabled()) {
+        Some(dir) => Some(blocking(move || revocations_file(&dir)).await?),
+        None => None,
+    };
     let security = Security {
-        tls: Certificates::load(&config.tls, Some(&address)).await?,
+        tls: Certificates::load_remembering(&config.tls, Some(&address), remembered).await?,
         allow_plaintext: config.allow_plaintext,
         same_user_only: config.same_user_only,
         ..Security::default()

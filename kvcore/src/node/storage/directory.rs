@@ -24,6 +24,8 @@ pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const RESTORING: &str = "distkv-restoring";
 /// An empty file: the node last ran with TLS required.
 pub(crate) const TLS_REQUIRED: &str = "distkv-tls-required";
+/// The certificate revocation lists that stay in force after a restart.
+const REVOCATIONS: &str = "distkv-revocations.crl";
 
 /// The subdirectories whose contents belong to the node.
 pub(crate) const SUBDIRECTORIES: [&str; 6] =
@@ -144,6 +146,11 @@ impl Directory {
 /// Makes a data directory if it is missing, and returns its resolved path.
 pub(super) fn create(path: &Path) -> Result<PathBuf> {
     make_durable(path).and_then(|()| resolve(path)).map_err(|error| unusable(error, path))
+}
+
+/// The resolved path of the file in which a node saves its revocation lists. Blocks.
+pub(crate) fn revocations_file(dir: &Path) -> Result<PathBuf> {
+    Ok(resolve(dir).map_err(|error| unusable(error, dir))?.join(REVOCATIONS))
 }
 
 pub(super) fn unusable(error: std::io::Error, path: &Path) -> Error {

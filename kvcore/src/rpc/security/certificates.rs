@@ -2,12 +2,13 @@
 //!
 //! The files replace those in use only as a set that works: the key matches, the chain is valid under the CA bundle, and
 //! a node's certificate names its advertised host. They may therefore be replaced one by one, in any order.
+//! The revocation lists are no part of that set: they never delay it, and it never delays them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::client::{Resumption, WebPkiServerVerifier};
@@ -16,8 +17,10 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName,
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
 
+use super::crl::Crl;
 use super::identities::Identities;
 use super::pem::{bad, certificates, invalid, read, separated};
+use super::remembered::RememberedFile;
 use super::revocation::Revocations;
 use super::server_name;
 use super::verifier::{Verifier, expiry};
@@ -32,10 +35,19 @@ const RECHECK_SECONDS: u64 = 600;
 /// The certificates of one node or client.
 pub struct Certificates {
     files: Files,
-    current: watch::Sender<Arc<Loaded>>,
-    reload_failed: AtomicBool,
+    current: watch::Sender<Current>,
+    reloading: Mutex<Reloading>,
+    rejection: watch::Sender<Option<String>>,
     /// False for a client whose certificate comes from a CA that only the nodes trust.
     check_own_chain: bool,
+}
+
+/// What one reload leaves for the next.
+struct Reloading {
+    /// The contents of the CRL file when it was last usable.
+    crl: Option<Vec<u8>>,
+    /// Only a node with a data directory has one.
+    remembered: Option<RememberedFile>,
 }
 
 struct Files {
@@ -67,19 +79,31 @@ struct Contents {
     ca: Vec<u8>,
     cert: Vec<u8>,
     key: Vec<u8>,
-    crl: Option<Vec<u8>>,
     identities: Option<Vec<u8>>,
 }
 
-/// One version of the files.
+/// One version of the files, without the CRL file.
 pub(super) struct Loaded {
     pub(super) client: Arc<ClientConfig>,
     pub(super) server: Option<Arc<ServerConfig>>,
-    pub(super) verifier: Arc<Verifier>,
-    revocations: Revocations,
+    verifier: Arc<Verifier>,
     contents: Contents,
     chain: Vec<CertificateDer<'static>>,
-    ca_expiry: Option<u64>,
+    authorities: Vec<CertificateDer<'static>>,
+}
+
+/// What is in use.
+#[derive(Clone)]
+pub(super) struct Current {
+    pub(super) loaded: Arc<Loaded>,
+    revocations: Arc<Revocations>,
+}
+
+impl Current {
+    /// The holder of a chain that is valid now and not revoked.
+    pub(super) fn identify(&self, chain: &[CertificateDer<'_>]) -> Result<Principal> {
+        self.loaded.verifier.identify(chain, &self.revocations)
+    }
 }
 
 impl Certificates {
@@ -91,46 +115,77 @@ impl Certificates {
         config: &TlsConfig,
         address: Option<&str>,
     ) -> Result<Option<Arc<Certificates>>> {
+        Certificates::load_remembering(config, address, None).await
+    }
+
+    /// As [`load`](Certificates::load). The revocation lists are also saved in the file `remembered`, and those that it
+    /// holds stay in force.
+    pub(crate) async fn load_remembering(
+        config: &TlsConfig,
+        address: Option<&str>,
+        remembered: Option<PathBuf>,
+    ) -> Result<Option<Arc<Certificates>>> {
         if !config.is_enabled() {
             return Ok(None);
         }
         let (config, address) = (config.clone(), address.map(str::to_owned));
-        let loaded =
-            tokio::task::spawn_blocking(move || Certificates::read(config, address.as_deref()));
-        loaded
-            .await
-            .map_err(|error| {
-                Error::internal("loading the TLS files was interrupted").because(error)
-            })?
-            .map(Some)
+        tokio::task::spawn_blocking(move || {
+            Certificates::open(config, address.as_deref(), remembered)
+        })
+        .await
+        .map_err(|error| Error::internal("loading the TLS files was interrupted").because(error))?
+        .map(Some)
     }
 
     /// The blocking form of [`load`](Certificates::load), for a configuration that enables TLS.
     pub(crate) fn read(config: TlsConfig, address: Option<&str>) -> Result<Arc<Certificates>> {
+        Certificates::open(config, address, None)
+    }
+
+    fn open(
+        config: TlsConfig,
+        address: Option<&str>,
+        remembered: Option<PathBuf>,
+    ) -> Result<Arc<Certificates>> {
         let files = Files::of(config, address.map(server_name).transpose()?)?;
-        let loaded = files.parse(files.read()?)?;
-        let check_own_chain = loaded.verifier.identify(&loaded.chain).is_ok();
-        let current = watch::Sender::new(Arc::new(loaded));
-        Ok(Arc::new(Certificates {
+        let (contents, crl) = (files.read()?, files.crl.read()?);
+        let remembered = remembered.map(RememberedFile::open).transpose()?;
+        let saved = remembered.as_ref().map(|file| file.saved.clone()).unwrap_or_default();
+        let current = files.parse(contents, files.lists(crl.as_deref())?, saved.clone())?;
+        if files.host.is_some() {
+            // An unknown CA's list may have overwritten the right one. That of a former CA is merely left over.
+            current.revocations.check_signers(&files.crl.path, &saved)?;
+        }
+        let this = Certificates {
             files,
-            current,
-            check_own_chain,
-            reload_failed: AtomicBool::new(false),
-        }))
+            check_own_chain: current.identify(&current.loaded.chain).is_ok(),
+            current: watch::Sender::new(current),
+            reloading: Mutex::new(Reloading { crl, remembered }),
+            rejection: watch::Sender::new(None),
+        };
+        let settled = this.save_and_check(&mut this.reloading.lock());
+        this.report(settled);
+        Ok(Arc::new(this))
     }
 
     /// When the own chain and the first of the trusted CAs expire, in seconds since 1970.
     pub fn expiry(&self) -> (Option<u64>, Option<u64>) {
-        let current = self.current();
-        (current.chain.iter().filter_map(expiry).min(), current.ca_expiry)
+        let loaded = self.current().loaded;
+        let earliest = |all: &[CertificateDer<'_>]| all.iter().filter_map(expiry).min();
+        (earliest(&loaded.chain), earliest(&loaded.authorities))
     }
 
-    /// Whether the files on disk were rejected, so that older ones are in use.
+    /// Whether a file on disk was rejected or needs repair.
     pub fn reload_failed(&self) -> bool {
-        self.reload_failed.load(Ordering::Relaxed)
+        self.rejection.borrow().is_some()
     }
 
-    pub(super) fn current(&self) -> Arc<Loaded> {
+    /// What is wrong with the files on disk, with the file and the remedy.
+    pub fn rejection(&self) -> Option<String> {
+        self.rejection.borrow().clone()
+    }
+
+    pub(super) fn current(&self) -> Current {
         self.current.borrow().clone()
     }
 
@@ -147,7 +202,7 @@ impl Certificates {
     /// Returns when a peer's chain is no longer valid for this principal.
     pub(super) async fn invalidated(&self, chain: &[CertificateDer<'_>], principal: &Principal) {
         let mut changes = self.current.subscribe();
-        while self.current().verifier.identify(chain).is_ok_and(|now| now == *principal) {
+        while self.current().identify(chain).is_ok_and(|now| now == *principal) {
             let left = chain
                 .iter()
                 .filter_map(|link| expiry(link)?.checked_sub(UnixTime::now().as_secs()))
@@ -159,38 +214,78 @@ impl Certificates {
 
     /// Polls the files until it is dropped.
     pub(in crate::rpc) async fn watch(self: Arc<Self>) {
-        let mut logged = None;
         loop {
             tokio::time::sleep(POLL).await;
             let this = self.clone();
-            let Ok(reloaded) = tokio::task::spawn_blocking(move || this.reload()).await else {
-                continue;
-            };
-            self.reload_failed.store(reloaded.is_err(), Ordering::Relaxed);
-            let before = std::mem::replace(
-                &mut logged,
-                reloaded.as_ref().err().map(|error| error.message().to_owned()),
-            );
-            if let Err(error) = reloaded
-                && logged != before
-            {
-                tracing::warn!(%error, "the changed TLS files were rejected; the previous ones stay in use");
+            if let Ok(reloaded) = tokio::task::spawn_blocking(move || this.reload()).await {
+                self.report(reloaded);
             }
         }
     }
 
+    /// Publishes the outcome of a load, and logs each new problem once.
+    fn report(&self, outcome: Result<()>) {
+        let problem = outcome.as_ref().err();
+        // The cause may hold the current time.
+        let before = self.rejection.send_replace(problem.map(Error::to_string));
+        if let Some(error) = problem
+            && !before.is_some_and(|before| before.starts_with(error.message()))
+        {
+            tracing::warn!(%error, "TLS files were rejected or need repair; the last usable ones stay in use");
+        }
+    }
+
+    /// Uses whatever is usable, and returns the first problem.
     fn reload(&self) -> Result<()> {
-        let contents = self.files.read()?;
-        if contents != self.current().contents {
-            let loaded = self.files.parse(contents)?;
-            loaded.revocations.check_replaces(&self.current().revocations, &self.files.crl.path)?;
-            if self.check_own_chain {
-                loaded.verifier.identify(&loaded.chain)?;
+        let mut state = self.reloading.lock();
+        let (old, contents, crl) = (self.current(), self.files.read(), self.files.crl.read());
+        let changed = contents.map(|it| Some(it).filter(|it| *it != old.loaded.contents));
+        let same_crl = crl.as_ref().is_ok_and(|crl| *crl == state.crl);
+        if same_crl && matches!(changed, Ok(None)) && !self.reload_failed() {
+            return Ok(());
+        }
+
+        let mut installed = old.revocations.installed.clone();
+        let listed = crl.and_then(|crl| {
+            if !same_crl {
+                installed = self.files.lists(crl.as_deref())?;
+                state.crl = crl;
             }
-            self.current.send_replace(Arc::new(loaded));
+            Ok(())
+        });
+        let remembered = old.revocations.remembered.clone();
+        let revocations = Revocations::new(&old.loaded.authorities, installed, remembered);
+        let mut new = Current { loaded: old.loaded.clone(), revocations: Arc::new(revocations) };
+
+        let replaced = changed.and_then(|changed| {
+            let Some(contents) = changed else { return Ok(()) };
+            let lists = &new.revocations;
+            let parsed =
+                self.files.parse(contents, lists.installed.clone(), lists.remembered.clone())?;
+            if self.check_own_chain {
+                parsed.identify(&parsed.loaded.chain)?;
+            }
+            new = parsed;
+            Ok(())
+        });
+        if !Arc::ptr_eq(&new.loaded, &old.loaded) || new.revocations != old.revocations {
+            self.current.send_replace(new);
             tracing::info!("reloaded the TLS files");
         }
-        Ok(())
+        let settled = self.save_and_check(&mut state);
+        replaced.and(listed).and(settled)
+    }
+
+    /// Saves the lists in force, and finds what an operator must repair although it delays no file.
+    fn save_and_check(&self, state: &mut Reloading) -> Result<()> {
+        let Current { loaded, revocations } = self.current();
+        state.remembered.iter_mut().try_for_each(|file| file.save(&revocations.remembered))?;
+        if let Some((cert_file, _)) = &self.files.own {
+            revocations
+                .check(&loaded.chain)
+                .map_err(bad(cert_file, "peers refuse this certificate"))?;
+        }
+        revocations.check_installed(&self.files.crl.path)
     }
 }
 
@@ -230,29 +325,37 @@ impl Files {
             Some((cert, key)) => (read(cert)?, read(key)?),
             None => Default::default(),
         };
-        Ok(Contents { ca, cert, key, crl: self.crl.read()?, identities: self.identities.read()? })
+        Ok(Contents { ca, cert, key, identities: self.identities.read()? })
     }
 
-    fn parse(&self, contents: Contents) -> Result<Loaded> {
-        let Contents { ca: ca_pem, cert: cert_pem, key: key_pem, crl, identities } = &contents;
+    fn lists(&self, crl: Option<&[u8]>) -> Result<Vec<Arc<Crl>>> {
+        crl.map_or(Ok(Vec::new()), |contents| Crl::parse_all(&self.crl.path, contents))
+    }
+
+    fn parse(
+        &self,
+        contents: Contents,
+        installed: Vec<Arc<Crl>>,
+        remembered: Vec<Arc<Crl>>,
+    ) -> Result<Current> {
+        let Contents { ca: ca_pem, cert: cert_pem, key: key_pem, identities } = &contents;
         #[expect(
             deprecated,
             reason = "ring has no post-quantum key exchange; docs/security.md states that limit"
         )]
         let provider = Arc::new(crypto::ring::default_provider());
         let (authorities, mut roots) = (certificates(&self.ca, ca_pem)?, RootCertStore::empty());
-        let ca_expiry = authorities.iter().filter_map(expiry).min();
-        let revocations = Revocations::parse(&self.crl.path, crl.as_deref(), &authorities)?;
+        let revocations = Arc::new(Revocations::new(&authorities, installed, remembered));
         let identities = Identities::parse(&self.identities.path, identities.as_deref())?;
         const BAD_CA: &str = "the CA bundle holds an unusable certificate";
-        authorities.into_iter().try_for_each(|ca| roots.add(ca)).map_err(bad(&self.ca, BAD_CA))?;
+        authorities
+            .iter()
+            .try_for_each(|ca| roots.add(ca.clone()))
+            .map_err(bad(&self.ca, BAD_CA))?;
         let roots = Arc::new(roots);
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        // A CA without a CRL has revoked nothing.
-        let clients =
-            clients.with_crls(revocations.lists.clone()).allow_unknown_revocation_status();
-        const BAD_CRL: &str = "a CRL must be a complete X.509 v2 list with a number and a next update; with openssl, set crlnumber";
-        let chains = clients.build().map_err(bad(&self.crl.path, BAD_CRL))?;
+        let chains = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
+            .build()
+            .map_err(bad(&self.ca, BAD_CA))?;
         let verifier = Arc::new(Verifier { chains, identities });
         let servers = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
             .build()
@@ -278,7 +381,7 @@ impl Files {
                         .or_else(|error| self.server_name.as_ref().map_or(Err(error), verify));
                     verified.map_err(bad(cert_file, "a node's certificate must be current, come from a CA in the bundle and name the advertised host or tls_server_name; see `distkv certs node`"))?;
                     if verifier
-                        .identify(&chain)
+                        .identify(&chain, &revocations)
                         .map_err(bad(cert_file, "peers would refuse this node"))?
                         != Principal::Node
                     {
@@ -306,14 +409,12 @@ impl Files {
         };
         client.alpn_protocols = vec![b"h2".to_vec()];
         client.resumption = Resumption::disabled();
-        Ok(Loaded {
-            client: Arc::new(client),
-            server,
-            verifier,
-            revocations,
-            contents,
-            chain,
-            ca_expiry,
-        })
+        let client = Arc::new(client);
+        let loaded = Arc::new(Loaded { client, server, verifier, contents, chain, authorities });
+        Ok(Current { loaded, revocations })
     }
 }
+
+#[cfg(test)]
+#[path = "certificates_test.rs"]
+mod tests;

@@ -1,16 +1,19 @@
 //! Transport security: establishes who is on the other side of a connection. What they may do is decided by the node.
 //!
 //! - `certificates` loads and reloads the PEM files; `verifier` checks a peer's chain against them.
-//! - `pem` reads the files, `revocation` checks CRLs, and `identities` maps SANs to users.
+//! - `pem` reads the files, and `identities` maps SANs to users.
+//! - `crl` parses revocation lists, `revocation` applies them, and `remembered` saves them for a restart.
 //! - `os_user` finds the owner of a loopback connection.
 //!
 //! Invariants: the server of a TLS connection has a node certificate for the dialed host; a token is neither sent nor
 //! accepted without TLS; a connection ends once its peer's certificate expires or is revoked, or its CA is no longer trusted.
 
 mod certificates;
+mod crl;
 mod identities;
 mod os_user;
 mod pem;
+mod remembered;
 mod revocation;
 mod verifier;
 
@@ -74,7 +77,8 @@ impl Security {
     ) -> io::Result<(Box<dyn Stream>, Remote)> {
         let principal = match &self.tls {
             Some(tls) if first_byte == TLS_HANDSHAKE => {
-                let config = tls.current().server.clone().ok_or(io::ErrorKind::Unsupported)?;
+                let config =
+                    tls.current().loaded.server.clone().ok_or(io::ErrorKind::Unsupported)?;
                 let stream = TlsAcceptor::from(config).accept(stream).await?;
                 let remote = Remote::of(tls, stream.get_ref().1);
                 return Ok((Box::new(stream), remote));
@@ -102,7 +106,7 @@ impl Security {
         mut connect: impl FnMut() -> F,
     ) -> Result<(Box<dyn Stream>, Remote)> {
         if let Some(tls) = &self.tls {
-            let connector = TlsConnector::from(tls.current().client.clone());
+            let connector = TlsConnector::from(tls.current().loaded.client.clone());
             let mut connected =
                 connector.connect(tls.server_name(address)?, connect().await?).await;
             if connected.is_err() && tls.also_accepts_host() {
@@ -159,10 +163,7 @@ impl Security {
 impl Remote {
     fn of(tls: &Arc<Certificates>, connection: &rustls::CommonState) -> Remote {
         let chain = connection.peer_certificates().unwrap_or_default().to_vec();
-        Remote {
-            principal: tls.current().verifier.identify(&chain),
-            tls: Some((tls.clone(), chain)),
-        }
+        Remote { principal: tls.current().identify(&chain), tls: Some((tls.clone(), chain)) }
     }
 
     /// Whether the connection uses TLS.

@@ -1,4 +1,4 @@
-//! Reads TLS files, and builds errors that name them.
+//! Reads TLS files, and builds the errors about them and about certificates.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -44,6 +44,11 @@ pub(super) fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer
 
 pub(super) fn invalid(path: &Path, problem: &str) -> Error {
     Error::new(Kind::InvalidArgument, problem).with("file", path.display())
+}
+
+/// The refusal of a peer's certificate.
+pub(super) fn rejected(remedy: &str) -> Error {
+    Error::new(Kind::Unauthenticated, format!("the certificate was rejected; {remedy}"))
 }
 
 pub(super) fn bad<E: std::error::Error + Send + Sync + 'static>(

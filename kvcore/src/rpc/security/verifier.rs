@@ -13,8 +13,10 @@ use tokio_rustls::rustls::{self, DigitallySignedStruct, DistinguishedName, Signa
 use x509_parser::parse_x509_certificate;
 
 use super::identities::Identities;
+use super::pem::rejected;
+use super::revocation::Revocations;
+use crate::types::Result;
 use crate::types::access::{NODE_USER, Principal, check_name};
-use crate::types::{Error, Kind, Result};
 
 /// Marks a node certificate whose common name has to be something else, such as a host name.
 const NODE_UNIT: &str = "distkv-node";
@@ -27,23 +29,22 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    /// The holder of a chain that is valid now; `Anonymous` for an empty one.
-    pub(super) fn identify(&self, chain: &[CertificateDer<'_>]) -> Result<Principal> {
+    /// The holder of a chain that is valid now, unless it is revoked; `Anonymous` for an empty one.
+    pub(super) fn identify(
+        &self,
+        chain: &[CertificateDer<'_>],
+        revocations: &Revocations,
+    ) -> Result<Principal> {
         let Some((leaf, intermediates)) = chain.split_first() else {
             return Ok(Principal::Anonymous);
         };
-        let rejected = |remedy: &str| {
-            Error::new(Kind::Unauthenticated, format!("the certificate was rejected; {remedy}"))
-        };
         self.chains.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(|error| {
-            if error == rustls::CertificateError::Revoked.into() {
-                return rejected("it is revoked, so issue a new one");
-            }
             rejected(
                 "it must be a current X.509 v3 certificate from a trusted CA, and allow clientAuth",
             )
             .because(error)
         })?;
+        revocations.check(chain)?;
         let (_, certificate) = parse_x509_certificate(leaf)
             .map_err(|error| rejected("issue a new one").because(error))?;
         match Vec::from_iter(self.identities.users(&certificate))[..] {
