@@ -12,6 +12,7 @@ use time::{Duration, OffsetDateTime};
 
 use super::authority::Authority;
 use super::pem_files::{self, CA_CERT, CA_KEY, CERT, CRL, KEY};
+use crate::args::confirm::Confirm;
 use crate::args::path;
 use crate::output::report;
 
@@ -52,6 +53,14 @@ pub enum Certs {
     ///
     /// Then copy ca.crl into the TLS directory of every node. Each closes the certificate's connections within 2 seconds.
     Revoke(super::revoke::Revoke),
+    /// Write the CA's revocation list, ca.crl, without revoking anything.
+    ///
+    /// The list keeps its entries and gets the next number. A CA that has revoked nothing gets an empty list, as --tls-crl needs.
+    Crl {
+        /// Directory with ca.crt and ca.key
+        #[arg(long, value_name = "DIR", value_parser = path::parser())]
+        ca: PathBuf,
+    },
 }
 
 #[derive(Args)]
@@ -68,6 +77,8 @@ pub struct Issue {
     /// Replace existing files
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    confirm: Confirm,
 }
 
 impl Certs {
@@ -75,12 +86,13 @@ impl Certs {
         match self {
             Certs::Ca { dir, days, force } => create_ca(&dir, days, force),
             Certs::Revoke(revoke) => revoke.run(),
+            Certs::Crl { ca } => super::revoke::write_list(&ca, None),
             Certs::Node { hosts, issue } => {
                 let mut params = parameters(NODE_USER, issue.days);
                 params.subject_alt_names =
                     hosts.iter().map(|host| alternative_name(host)).collect::<Result<_>>()?;
                 params.extended_key_usages = vec![ServerAuth, ClientAuth];
-                issue.run(params)
+                issue.run(NODE_USER, params)
             }
             Certs::Client { user, issue } => {
                 check_name(&user)?;
@@ -91,14 +103,14 @@ impl Certs {
                 }
                 let mut params = parameters(&user, issue.days);
                 params.extended_key_usages = vec![ClientAuth];
-                issue.run(params)
+                issue.run(&user, params)
             }
         }
     }
 }
 
 impl Issue {
-    fn run(self, mut params: CertificateParams) -> Result<ExitCode> {
+    fn run(self, name: &str, mut params: CertificateParams) -> Result<ExitCode> {
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         let (authority, key) = (Authority::read(&self.ca)?, new_key()?);
@@ -118,8 +130,29 @@ impl Issue {
         if self.ca.join(CRL).exists() && !self.out.join(CRL).exists() {
             files.push((CRL, pem_files::read(&self.ca.join(CRL))?));
         }
+        if self.force && self.out.join(KEY).exists() {
+            self.confirm_replacement(name)?;
+        }
         save(&self.out, &files, self.force)
     }
+
+    /// Renewal is routine, but another name suggests the wrong `--out`.
+    fn confirm_replacement(&self, name: &str) -> Result<()> {
+        let effect = format!("replaces the certificate and private key in {}", self.out.display());
+        match common_name(&self.out.join(CERT)).filter(|old| old != name) {
+            Some(old) => self.confirm.ask_or_warn(None, || {
+                Ok(format!("{effect}, which are for `{old}`, with ones for `{name}`"))
+            }),
+            None => self.confirm.ask(None, || Ok(effect)),
+        }
+    }
+}
+
+fn common_name(path: &Path) -> Option<String> {
+    let blocks = super::revoke::blocks(path)?;
+    let certificate = blocks.first()?.parse_x509().ok()?;
+    let name = certificate.subject().iter_common_name().next()?;
+    name.as_str().ok().map(str::to_owned)
 }
 
 fn create_ca(dir: &Path, days: u16, force: bool) -> Result<ExitCode> {
