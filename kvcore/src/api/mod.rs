@@ -34,7 +34,7 @@ mod standby;
 
 #[cfg(feature = "rocksdb")]
 pub use admin::backup::salvage;
-pub use admin::backup::{restore, verify_backup};
+pub use admin::backup::{backup_origin, restore, verify_backup};
 pub use client::{Changed, Client, Entry};
 pub use config::input::{parse_duration, resolve_path};
 pub use config::location::Location;
@@ -55,7 +55,8 @@ pub use process::fork::Process;
 pub use process::logs::{LogLevel, LogRecord, Logs};
 
 pub use crate::backup::{
-    BackupInfo, BackupOptions, Destination, OnProgress, Progress, RestoreOptions, Source,
+    BackupInfo, BackupOptions, BackupOrigin, Destination, OnProgress, Progress, RestoreOptions,
+    Source,
 };
 #[doc(hidden)]
 pub use crate::client::Misuse;

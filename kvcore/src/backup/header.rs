@@ -128,6 +128,25 @@ pub struct Totals {
     pub omitted: u64,
 }
 
+/// Where and when a backup was taken, as its header says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupOrigin {
+    /// The id of the cluster that it was taken from.
+    pub cluster: String,
+    /// When it was taken, in Unix milliseconds.
+    pub created_ms: u64,
+    /// Whether it was salvaged from stopped nodes.
+    pub salvaged: bool,
+}
+
+impl BackupOrigin {
+    pub(crate) fn new(header: &Header) -> BackupOrigin {
+        let Header { cluster, created_ms, salvaged, .. } = header;
+        BackupOrigin { cluster: cluster.clone(), created_ms: *created_ms, salvaged: *salvaged }
+    }
+}
+
 /// A summary of a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]

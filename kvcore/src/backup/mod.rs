@@ -16,7 +16,7 @@ mod writer;
 
 pub use block::{BLOCK_BYTES, Block, Record};
 pub use destination::Destination;
-pub use header::{BackupInfo, Header, Totals};
+pub use header::{BackupInfo, BackupOrigin, Header, Totals};
 pub use options::{BackupOptions, OnProgress, Progress, RestoreOptions};
 pub use reader::{Reader, Source, open_file};
 pub use writer::Writer;

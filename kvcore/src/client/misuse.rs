@@ -26,6 +26,12 @@ pub enum Misuse {
     RemovedExpiry,
     /// A client was closed while it held a lock.
     ClosedWithLock,
+    /// A size quota was set on a prefix that looks like a glob.
+    GlobInQuota,
+    /// A permission was granted on a prefix that looks like a glob.
+    GlobInGrant,
+    /// A prefix that looks like a glob is watched, or matched no key.
+    GlobInPrefix,
 }
 
 impl Misuse {
@@ -52,6 +58,15 @@ impl Misuse {
             Misuse::ClosedWithLock => {
                 "a client was closed while it held a lock or leadership, which stays taken until its ttl ends; release it before closing"
             }
+            Misuse::GlobInQuota => {
+                "`*` is not a wildcard, so this quota limits only keys that have a literal `*` there; set it on a prefix such as `logs/` instead of `logs/*`, and turn this one off"
+            }
+            Misuse::GlobInGrant => {
+                "`*` is not a wildcard, so this grant covers only keys that have a literal `*` there; grant a prefix such as `logs/` instead of `logs/*`, and revoke this one"
+            }
+            Misuse::GlobInPrefix => {
+                "`*` is not a wildcard, so this prefix matches only keys that have a literal `*` there; give a prefix such as `logs/` instead of `logs/*`"
+            }
             Misuse::DeletedLock => {
                 "a bulk delete removes a held lock or leadership, so a second holder can acquire it; use delete_prefix_keeping_locks, clear(keep_locks=True) in Python, or --keep-locks"
             }
@@ -59,9 +74,16 @@ impl Misuse {
     }
 
     /// As [`warn`](Misuse::warn), inside the runtime.
-    pub(super) async fn warn_async(self) {
-        let warned = tokio::task::spawn_blocking(move || self.warn());
-        drop(tokio::time::timeout(TIMEOUT, warned).await);
+    pub(crate) async fn warn_async(self) {
+        if WARNED.load(Ordering::Relaxed) & (1 << self as u32) == 0 {
+            off_runtime(move || self.warn()).await;
+        }
+    }
+
+    /// Whether a prefix is text with a `*`. In binary keys that byte is nothing special.
+    pub(crate) fn is_glob(prefix: &[u8]) -> bool {
+        prefix.contains(&b'*')
+            && str::from_utf8(prefix).is_ok_and(|text| !text.contains(char::is_control))
     }
 
     /// Logs the warning the first time. In a program that has not set up logging it writes to stderr, which may block.
@@ -72,5 +94,25 @@ impl Misuse {
             return;
         }
         crate::types::os::warn_of_usage(message);
+    }
+}
+
+/// Writes a warning on a thread that may block, and waits for that for a limited time.
+pub(super) async fn off_runtime(warn: impl FnOnce() + Send + 'static) {
+    drop(tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(warn)).await);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_text_with_an_asterisk_is_a_glob() {
+        for glob in ["*", "logs/*", "user/*/name", "журнал/*"] {
+            assert!(Misuse::is_glob(glob.as_bytes()), "{glob}");
+        }
+        for literal in [&b""[..], b"logs/", b"{tenant}:", b"id/\0\0\0*", b"\xff*"] {
+            assert!(!Misuse::is_glob(literal), "{literal:?}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
+use crate::client::Misuse;
 use crate::node;
 use crate::rpc::message;
 use crate::types::Error;
@@ -64,10 +65,12 @@ impl Client {
         self.start(move |client| async move {
             let json = serde_json::to_vec(&change)
                 .map_err(|error| Error::internal("cannot encode the change").because(error))?;
-            client
-                .ask_upgraded(message::ChangeAccess { json: json.into() }.into(), timeout)
-                .await
-                .map(|_| result)
+            client.ask_upgraded(message::ChangeAccess { json: json.into() }.into(), timeout).await?;
+            if matches!(&change, AccessChange::GrantPrefix { prefix, .. } if Misuse::is_glob(prefix))
+            {
+                Misuse::GlobInGrant.warn_async().await;
+            }
+            Ok(result)
         })
     }
 }

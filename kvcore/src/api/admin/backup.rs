@@ -1,6 +1,6 @@
 //! Backup, verification, restore and salvage. `docs/recovery.md` explains when to use each.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +13,8 @@ use crate::api::execution::op::Op;
 use crate::api::execution::runtime::Runtime;
 use crate::api::process::{fork, system};
 use crate::backup::{
-    BackupInfo, BackupOptions, Destination, OnProgress, Progress, Reader, RestoreOptions, Source,
+    BackupInfo, BackupOptions, BackupOrigin, Destination, OnProgress, Progress, Reader,
+    RestoreOptions, Source,
 };
 use crate::client::{PrefixRestoreOptions, RestoredPrefix};
 use crate::node;
@@ -67,6 +68,9 @@ impl Client {
     /// unless `overwrite` is set, and none is deleted. It is not atomic, and can be repeated after an error. Restored keys
     /// get new revisions, and the TTLs that remained at the backup.
     ///
+    /// The backup's key group rules for the prefix are declared first. If the cluster cannot take one, because its prefix
+    /// has keys or overlaps another rule, the keys are restored without it and a warning is logged.
+    ///
     /// # Errors
     /// As [`verify_backup`]; `PermissionDenied` unless the caller is an administrator; as [`put`](Client::put).
     pub fn restore_prefix(
@@ -82,6 +86,14 @@ impl Client {
             async move { client.restore_prefix(path, prefix, options, timeout).await }.boxed()
         })
     }
+}
+
+/// Reads only the header of a backup file, so the rest may be corrupt. Blocks.
+///
+/// # Errors
+/// As [`verify_backup`].
+pub fn backup_origin(path: &Path) -> Result<BackupOrigin> {
+    Ok(BackupOrigin::new(Reader::open(crate::api::resolve_path(path).into())?.header()))
 }
 
 /// Reads a backup completely, and checks it.

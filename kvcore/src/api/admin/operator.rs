@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
+use crate::client::Misuse;
 use crate::node::{
     self, ClientList, CompactionStatus, Disconnected, LeaseList, LockList, QuotaList, Top, Usage,
 };
@@ -146,6 +147,7 @@ impl Client {
     }
 
     /// Limits the bytes of the keys and values with a prefix, or removes the limit. Beyond it, puts get `TooLarge`.
+    /// The prefix is literal: one with `*` is accepted with a warning.
     ///
     /// # Errors
     /// `TooLarge` above 64 prefixes, or for one of more than 256 bytes; as [`set_rate_quota`](Client::set_rate_quota).
@@ -155,7 +157,16 @@ impl Client {
         bytes: Option<u64>,
         options: CallOptions,
     ) -> Op<()> {
-        self.operate(Action::SizeQuota(message::SetSizeQuota { prefix, bytes }), &options)
+        let is_glob = bytes.is_some() && Misuse::is_glob(&prefix);
+        let action = Action::SizeQuota(message::SetSizeQuota { prefix, bytes });
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            client.operate(action, timeout).await?;
+            if is_glob {
+                Misuse::GlobInQuota.warn_async().await;
+            }
+            Ok(())
+        })
     }
 
     fn operate<T: DeserializeOwned + Send + 'static>(

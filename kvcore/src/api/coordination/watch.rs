@@ -10,7 +10,7 @@ use super::handle::Handle;
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::{Op, may_wait};
-use crate::client::{self, Event, WatchQuery};
+use crate::client::{self, Event, Misuse, WatchQuery};
 use crate::types::watch::Filter;
 use crate::types::{Error, Kind, Result};
 
@@ -70,6 +70,9 @@ impl Client {
                     return Err(Error::new(Kind::InvalidArgument, message));
                 }
             };
+            if !filter.exact && Misuse::is_glob(&filter.key) {
+                Misuse::GlobInPrefix.warn_async().await;
+            }
             let watch =
                 client.watch(WatchQuery { filter, initial, mark_synced, cursor }, timeout).await?;
             Ok(Watch(Handle::new(owner, watch)))

@@ -7,8 +7,8 @@ use tokio::sync::Mutex;
 use crate::api::client::Client;
 use crate::api::config::options::ScanOptions;
 use crate::api::execution::op::Op;
-use crate::client;
 pub use crate::client::Pair;
+use crate::client::{self, Misuse};
 use crate::types::{Consistency, Result};
 
 /// An ordered, paginated scan of a key range, with bounded read-ahead.
@@ -27,6 +27,8 @@ pub struct Scan {
     client: Client,
     scan: Arc<Mutex<client::Scan>>,
     reverse: bool,
+    /// Whether the prefix looks like a glob.
+    is_glob: bool,
     /// What was handed to somebody who did not take it.
     returned: Arc<parking_lot::Mutex<Vec<Pair>>>,
     consistency: Arc<parking_lot::Mutex<Option<Consistency>>>,
@@ -40,6 +42,7 @@ impl Client {
     /// None at present; failures are reported by [`Scan::next`].
     pub fn scan(&self, options: ScanOptions) -> Result<Scan> {
         let (over, timeout) = self.parts();
+        let is_glob = options.prefix.as_deref().is_some_and(Misuse::is_glob);
         let query = options.query(timeout);
         let reverse = query.reverse;
         let scan = Arc::new(Mutex::new(client::Scan::new(over, query)));
@@ -47,6 +50,7 @@ impl Client {
             client: self.clone(),
             scan,
             reverse,
+            is_glob,
             returned: Arc::default(),
             consistency: Arc::default(),
         })
@@ -75,12 +79,16 @@ impl Scan {
             return Op::ready(Ok(Vec::new()));
         }
         let (scan, returned) = (Arc::clone(&self.scan), Arc::clone(&self.returned));
-        let consistency = Arc::clone(&self.consistency);
+        let (consistency, is_glob) = (Arc::clone(&self.consistency), self.is_glob);
         let work = async move {
             let mut scan = scan.lock_owned().await;
             let again = std::mem::take(&mut *returned.lock());
             let pairs = if again.is_empty() { scan.next().await? } else { again };
-            *consistency.lock() = scan.consistency();
+            let is_first =
+                std::mem::replace(&mut *consistency.lock(), scan.consistency()).is_none();
+            if is_glob && is_first && pairs.is_empty() {
+                Misuse::GlobInPrefix.warn_async().await;
+            }
             Ok((pairs, scan))
         };
         let scan = self.clone();

@@ -38,11 +38,16 @@ impl Client {
         self.limits.check_prefix(&prefix)?;
         let query =
             &Query { end: behind(&prefix), start: prefix, freshness, timeout, ..Query::default() };
-        stream::iter(self.layout(timeout).await?.leaves_for(&query.start, query.end.as_deref()))
+        let layout = self.layout(timeout).await?;
+        let count = stream::iter(layout.leaves_for(&query.start, query.end.as_deref()))
             .map(|partition| self.count_in(partition.0, query))
             .buffer_unordered(AT_ONCE)
             .try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))
-            .await
+            .await?;
+        if count == 0 && Misuse::is_glob(&query.start) {
+            Misuse::GlobInPrefix.warn_async().await;
+        }
+        Ok(count)
     }
 
     async fn count_in(&self, partition: u16, query: &Query) -> Result<u64> {
@@ -93,14 +98,19 @@ impl Client {
             false if Fence::is_lock_key(&prefix) => Locks::Delete,
             false => Locks::DeleteAndWarn,
         };
-        let end = behind(&prefix);
+        let (end, is_glob) = (behind(&prefix), Misuse::is_glob(&prefix));
         let query = Query { start: prefix, end, keys_only: true, timeout, ..Query::default() };
         let (mut scan, mut deleted) =
             (Scan::new(Client { deleting: true, ..self.clone() }, query), 0);
         loop {
             let error = match self.delete_page(&mut scan, locks, &mut deleted, timeout).await {
                 Ok(true) => continue,
-                Ok(false) => return Ok(deleted),
+                Ok(false) => {
+                    if deleted == 0 && is_glob {
+                        Misuse::GlobInPrefix.warn_async().await;
+                    }
+                    return Ok(deleted);
+                }
                 Err(error) => error,
             };
             return Err(match deleted {

@@ -1,6 +1,7 @@
 //! Restores the keys with one prefix from a backup file into a cluster that is in use.
 //!
 //! The whole file is verified first. The keys are then put like any others, so they get new revisions and watches see them.
+//! The backup's key group rules are declared before the keys are put, because a rule needs an empty prefix.
 
 use std::io::Seek;
 use std::path::PathBuf;
@@ -13,10 +14,12 @@ use tokio::sync::mpsc;
 
 use super::restore::{Verified, cancelled, joined, verify};
 use crate::backup::{OnProgress, Progress, Reader, Record};
+use crate::client::misuse::{Misuse, off_runtime};
 use crate::client::operations::Client;
 use crate::rpc::message::{RestorePrefix, operate::Action};
 use crate::types::expiry::Expiry;
-use crate::types::key_groups::QUEUES;
+use crate::types::key_groups::{Colocation, QUEUES};
+use crate::types::os::warn_of_usage;
 use crate::types::{Change, Error, Freshness, Kind, Result};
 
 /// The keys that are looked up together, and about their bytes. It also bounds the bytes in flight.
@@ -80,12 +83,29 @@ impl Client {
         .await?;
         // The thread stops when this future is dropped, and the queue with it.
         let (chunks, mut queue) = mpsc::channel(1);
-        let reading = tokio::task::spawn_blocking(move || {
-            let verified = verify(&path, &chunks, progress.clone())?;
-            select(verified, &prefix, &chunks, progress)
-        });
+        let (sender, report) = (chunks.clone(), progress.clone());
+        let verified =
+            joined(tokio::task::spawn_blocking(move || verify(&path, &sender, report)).await)?;
+        let mut enclosing = None;
+        for rule in verified.header.rules.all() {
+            if *rule == Colocation::QUEUES {
+                continue;
+            }
+            if rule.prefix.starts_with(&prefix) {
+                self.restore_rule(rule, dry_run, timeout).await?;
+            } else if prefix.starts_with(&rule.prefix) {
+                // Rules are permanent, so one that covers more than the prefix waits for a key that needs it.
+                enclosing = Some(rule.clone());
+            }
+        }
+        let is_glob = Misuse::is_glob(&prefix);
+        let reading =
+            tokio::task::spawn_blocking(move || select(verified, &prefix, &chunks, progress));
         let mut counts = RestoredPrefix::default();
         while let Some(chunk) = queue.recv().await {
+            if let Some(rule) = enclosing.take() {
+                self.restore_rule(&rule, dry_run, timeout).await?;
+            }
             self.restore_chunk(chunk, &options, &mut counts, timeout).await.map_err(|error| {
                 match dry_run {
                     true => error,
@@ -97,7 +117,49 @@ impl Client {
                 }
             })?;
         }
-        Ok(RestoredPrefix { skipped: joined(reading.await)?, ..counts })
+        counts.skipped = joined(reading.await)?;
+        if is_glob && counts == RestoredPrefix::default() {
+            Misuse::GlobInPrefix.warn_async().await;
+        }
+        Ok(counts)
+    }
+
+    /// Declares a rule of the backup. If the cluster cannot take it, the keys are still restored, with a warning.
+    async fn restore_rule(
+        &self,
+        rule: &Colocation,
+        dry_run: bool,
+        timeout: Duration,
+    ) -> Result<()> {
+        let name = format!(
+            "the backup's key group rule for `{}` (segments: {})",
+            rule.prefix.escape_ascii(),
+            rule.segments
+        );
+        if dry_run {
+            self.fetch_routes(timeout).await?;
+            if !self.layout(timeout).await?.rules.contains(rule) {
+                let warning = format!(
+                    "the restore would declare {name}, which is permanent; if that prefix has keys or overlaps another rule, it would go on without the rule"
+                );
+                off_runtime(move || warn_of_usage(&warning)).await;
+            }
+            return Ok(());
+        }
+        let Err(error) = self.colocate(rule.prefix.clone(), rule.segments, timeout).await else {
+            return Ok(());
+        };
+        if !matches!(error.kind(), Kind::InvalidArgument | Kind::Unsupported) {
+            let message = "cannot declare a key group rule of the backup, so no key was restored; run the restore again";
+            let failed = Error::new(error.kind(), message);
+            return Err(failed.with("prefix", rule.prefix.escape_ascii()).because(error));
+        }
+        let warning = format!(
+            "keys are restored without {name}, so its groups may span partitions \
+             and batches within them may not be atomic; see docs/keys.md for moving keys into groups. The rule was refused: {error}"
+        );
+        off_runtime(move || warn_of_usage(&warning)).await;
+        Ok(())
     }
 
     async fn restore_chunk(

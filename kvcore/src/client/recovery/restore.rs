@@ -32,7 +32,7 @@ type Chunk = (u16, Vec<u8>);
 /// A backup file that has been read completely.
 pub(super) struct Verified {
     pub(super) file: File,
-    header: Header,
+    pub(super) header: Header,
     pub(super) info: BackupInfo,
     pub(super) id: u64,
 }
