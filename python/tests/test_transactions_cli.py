@@ -84,6 +84,6 @@ def test_count_and_delete_prefix(db: distkv.Client) -> None:
     assert json.loads(cli(db, "count b/ --json --consistency=lease")) == {"count": 2}
     assert "--allow-all" in cli(db, "delete-prefix ''", status=1)
     cli(db, "delete-prefix --allow-all", status=2)
-    assert cli(db, "delete-prefix b/") == "2\n"
-    assert json.loads(cli(db, "delete-prefix '' --allow-all --json")) == {"deleted": 1}
+    assert cli(db, "delete-prefix b/ --yes") == "2\n"
+    assert json.loads(cli(db, "delete-prefix '' --allow-all --json --yes")) == {"deleted": 1}
     assert list(db) == []

@@ -41,6 +41,9 @@ pub use malloc as memory;
 /// seconds or has units, such as 250ms, 5s or 1h30m. A path may begin with ~ for the home directory.
 ///
 /// On a terminal, control characters in keys, values and names are escaped. Piped output is not changed.
+///
+/// On a terminal, a destructive command says what it affects in which cluster, and asks first; --yes skips that.
+/// Without a terminal it never asks.
 #[derive(Parser)]
 #[command(name = "distkv", version = kvcore::api::VERSION)]
 struct CommandLine {
@@ -149,7 +152,8 @@ enum Command {
     /// higher than any of the old cluster. Users, roles and tokens are those of the backup, even if revoked since.
     ///
     /// With --prefix, the keys are put into the cluster at --endpoints while it is in use, with new revisions. Keys
-    /// that exist are kept unless --overwrite is given, and none is deleted. It can be repeated after an error.
+    /// that exist are kept unless --overwrite is given, and none is deleted. The backup's key group rules for the prefix
+    /// are declared first. It can be repeated after an error.
     Restore(commands::recovery::backup::Restore),
     /// Make a backup from the surviving data directories after a quorum is lost for good.
     ///

@@ -1,11 +1,13 @@
 //! The `--endpoints` and `--timeout` flags, and the retry policy of long-running commands.
 
+use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use kvcore::api::{CallOptions, Client, Error, Kind, Location, Result, SettingScope, Settings};
 
 use super::credentials::Credentials;
+use super::environment;
 use super::seconds::Seconds;
 use crate::logging;
 
@@ -46,6 +48,14 @@ impl Target {
         // clap takes an empty variable for a value.
         let unset = self.endpoints.is_empty()
             && std::env::var_os(ENDPOINTS_VARIABLE).is_some_and(|value| value.is_empty());
+        // Commands that wait connect again and again.
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            environment::warn_of_misspelt();
+            if unset {
+                tracing::warn!(target: "distkv::usage", "{ENDPOINTS_VARIABLE} is empty, so this connects to {DEFAULT_ENDPOINTS}");
+            }
+        });
         let endpoints = if unset { DEFAULT_ENDPOINTS } else { self.endpoints.as_str() };
         // A mistyped path must not create a store, nor a stopped member's directory start its node.
         if Location::parse(endpoints)?.is_unshared_directory() {

@@ -4,12 +4,127 @@
 
 use std::ffi::OsString;
 
+use kvcore::api::{Setting, SettingScope};
+
+const PREFIX: &str = "DISTKV_";
+
+/// The variables besides those of a node's settings, including those that `lock` and `queue run` set.
+const OTHERS: &str = "config endpoints in_memory job_attempts job_id lock_fence lock_token log log_format \
+                      tls_server_name token token_file yes";
+
 /// The variable for a setting: `DISTKV_DATA_DIR` for `data_dir`.
 pub fn variable(setting: &str) -> String {
-    format!("DISTKV_{}", setting.to_ascii_uppercase())
+    format!("{PREFIX}{}", setting.to_ascii_uppercase())
 }
 
 /// The value of a setting's variable, unless it is unset or empty.
 pub fn get(setting: &str) -> Option<OsString> {
     std::env::var_os(variable(setting)).filter(|value| !value.is_empty())
+}
+
+/// Warns of the variables that resemble one of ours. Scripts may use other `DISTKV_` names for their own purposes.
+pub fn warn_of_misspelt() {
+    warn(false);
+}
+
+/// Warns of all `DISTKV_` variables that are not ours. A node that ignores one may run misconfigured for long.
+pub fn warn_of_unknown() {
+    warn(true);
+}
+
+fn warn(all: bool) {
+    let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
+    let names = Vec::from_iter(set.map(|(name, _)| name.to_string_lossy().into_owned()));
+    for warning in names.iter().filter_map(|name| warning(name, all)) {
+        tracing::warn!(target: "distkv::usage", "{warning}");
+    }
+}
+
+fn known() -> impl Iterator<Item = String> {
+    let settings = Setting::all(SettingScope::Node).map(|setting| setting.name);
+    settings.chain(OTHERS.split_whitespace()).map(variable)
+}
+
+/// The warning for a variable. It never has the value, which may be a token.
+fn warning(name: &str, all: bool) -> Option<String> {
+    let upper = name.to_ascii_uppercase().replace('-', "_");
+    let rest = upper.strip_prefix(PREFIX)?;
+    if known().any(|known| known == name) || is_set_by_others(rest) {
+        return None;
+    }
+    let closest = known().filter_map(|known| Some((distance(&upper, &known)?, known))).min();
+    let remedy = match closest {
+        _ if rest == "TIMEOUT" => "client commands take --timeout".into(),
+        Some((_, known)) => format!("did you mean {known}?"),
+        None if all => "`distkv serve --help` lists the variables".into(),
+        None => return None,
+    };
+    Some(format!("the variable {} is unknown and has no effect; {remedy}", name.escape_debug()))
+}
+
+/// Whether Kubernetes sets this for a service such as `distkv` or `distkv-headless`, or distkv's build does.
+fn is_set_by_others(rest: &str) -> bool {
+    let words = Vec::from_iter(rest.split('_'));
+    matches!(words.as_slice(), ["BIN" | "CACHE"] | [.., "SERVICE", "HOST"])
+        || words.contains(&"PORT")
+}
+
+/// How different two names are, if one may be a mistake for the other: by a typo, or by words added or left out at the end.
+fn distance(name: &str, known: &str) -> Option<usize> {
+    let [one, other] = [name, known].map(|name| name.replace('_', ""));
+    let edits = strsim::osa_distance(&one, &other);
+    let allowed = if known.len() < PREFIX.len() + 7 { 1 } else { 2 };
+    let extends =
+        |long: &str, short: &str| long.strip_prefix(short).is_some_and(|it| it.starts_with('_'));
+    (edits <= allowed || extends(name, known) || extends(known, name)).then_some(edits)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn a_misspelt_variable_gets_the_right_name() {
+        for (given, meant) in [
+            ("DISTKV_ENDPOINT", "DISTKV_ENDPOINTS"),
+            ("distkv_endpoints", "DISTKV_ENDPOINTS"),
+            ("DISTKV_DATADIR", "DISTKV_DATA_DIR"),
+            ("DISTKV_DATA-DIR", "DISTKV_DATA_DIR"),
+            ("DISTKV_DATA", "DISTKV_DATA_DIR"),
+            ("DISTKV_JION", "DISTKV_JOIN"),
+            ("DISTKV_LOG_LEVEL", "DISTKV_LOG"),
+            ("DISTKV_TLS_CERT_FILE", "DISTKV_TLS_CERT"),
+            ("DISTKV_TIMEOUT", "--timeout"),
+        ] {
+            let text = warning(given, false).unwrap();
+            assert!(text.contains(given) && text.trim_end_matches('?').ends_with(meant), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_node_warns_of_unrelated_names() {
+        for name in ["DISTKV_VERSION", "DISTKV_PEERS"] {
+            assert_eq!((warning(name, false), warning(name, true).is_some()), (None, true));
+        }
+        for name in ["PATH", "DISTKV_PORT_7400_TCP", "DISTKV_HEADLESS_SERVICE_HOST", "DISTKV_BIN"] {
+            assert_eq!(warning(name, true), None);
+        }
+    }
+
+    #[test]
+    fn every_variable_in_the_help_is_known() {
+        let (mut commands, mut seen) = (vec![crate::CommandLine::command()], 0);
+        while let Some(mut command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            let help = command.render_long_help().to_string();
+            let words = help.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+            for name in words.filter(|word| word.starts_with(PREFIX)) {
+                assert_eq!(warning(name, true), None);
+                seen += 1;
+            }
+        }
+        assert!(seen > 100, "{seen}");
+    }
 }

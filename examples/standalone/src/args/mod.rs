@@ -1,5 +1,6 @@
 //! Arguments that several commands share.
 
+pub mod confirm;
 pub mod consistency;
 mod credentials;
 pub mod endpoints;

@@ -47,6 +47,17 @@ impl NodeName {
     }
 }
 
+/// Describes a node for a confirmation, as far as the cluster answers.
+pub fn describe(node: NodeId, client: &Client) -> String {
+    let members = client.members().wait().unwrap_or_default();
+    match members.iter().find(|member| member.id == node.to_string()) {
+        Some(MemberStatus { address, state, replicas, .. }) => {
+            format!("node {node} at {address} (state: {state}, replicas: {replicas})")
+        }
+        None => format!("node {node}"),
+    }
+}
+
 fn find(address: &str, members: &[MemberStatus]) -> Result<NodeId> {
     let mut there = members.iter().filter(|member| member.address == address);
     match (there.next(), there.next()) {

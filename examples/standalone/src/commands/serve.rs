@@ -60,6 +60,7 @@ impl Serve {
             "warn,kvcore=info,distkv=info,openraft=error",
             settings.log_format(),
         )?;
+        environment::warn_of_unknown();
         lower?;
         let config = settings.node_config()?;
 

@@ -7,16 +7,20 @@ use time::OffsetDateTime;
 
 use super::table;
 
-/// One fact a line.
-pub fn summary(info: &BackupInfo) -> String {
-    let seconds = i64::try_from(info.created_ms / 1000).unwrap_or(i64::MAX);
-    let taken = OffsetDateTime::from_unix_timestamp(seconds).map_or_else(
+/// Formats Unix milliseconds.
+pub fn time(unix_ms: u64) -> String {
+    let seconds = i64::try_from(unix_ms / 1000).unwrap_or(i64::MAX);
+    OffsetDateTime::from_unix_timestamp(seconds).map_or_else(
         |_| "-".into(),
         |at| format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second()),
-    );
+    )
+}
+
+/// One fact a line.
+pub fn summary(info: &BackupInfo) -> String {
     let facts = [
         ("cluster", info.cluster.clone()),
-        (if info.salvaged { "salvaged" } else { "taken" }, taken),
+        (if info.salvaged { "salvaged" } else { "taken" }, time(info.created_ms)),
         ("keys", info.keys.to_string()),
         ("data", table::bytes(info.bytes)),
         ("backup size", table::bytes(info.file_bytes)),

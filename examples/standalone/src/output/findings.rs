@@ -53,6 +53,14 @@ pub fn key(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
+/// Names the keys with a prefix, in a sentence.
+pub fn keys_with(prefix: &[u8]) -> String {
+    match prefix {
+        [] => "ALL keys, since the prefix is empty".into(),
+        _ => format!("the keys with the prefix \"{}\"", key(prefix)),
+    }
+}
+
 /// A duration in its two largest units.
 pub fn duration(ms: u64) -> String {
     let seconds = ms / 1000;

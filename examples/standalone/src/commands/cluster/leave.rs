@@ -9,14 +9,15 @@ use indicatif::{ProgressBar, ProgressStyle};
 use kvcore::api::{Client, Error, Kind, NodeId, Result, RingStatus};
 use serde::Serialize;
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::{Hearing, PERIOD, Target};
-use crate::args::node_name::NodeName;
+use crate::args::node_name::{self, NodeName};
 use crate::args::seconds::Seconds;
 use crate::output::report;
 
 #[derive(Args)]
 pub struct Leave {
-    /// The node, by its id or address [default: the one that answers]
+    /// The node, by its id or address [default: the one that answers, which may be any member]
     node: Option<NodeName>,
     /// Return once the request is committed; follow progress with `status --watch`
     #[arg(long)]
@@ -30,6 +31,8 @@ pub struct Leave {
     /// Print a JSON object: node, left
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    confirm: Confirm,
     #[command(flatten)]
     target: Target,
 }
@@ -53,6 +56,14 @@ impl Leave {
             Some(name) => name.of(&client)?,
             None => client.status().wait()?.node.parse()?,
         };
+        if !self.cancel {
+            self.confirm.ask_or_warn(Some(&client), || {
+                let unnamed = ". No node was named, so it is the one that happened to answer";
+                let note = if self.node.is_none() { unnamed } else { "" };
+                let node = node_name::describe(node, &client);
+                Ok(format!("removes {node} permanently, after moving its replicas{note}"))
+            })?;
+        }
         let request = if self.cancel { Client::cancel_leave } else { Client::leave };
         request(&client, node, options).wait()?;
         let waits = !self.no_wait && !self.cancel;

@@ -6,8 +6,9 @@ use clap::Args;
 use kvcore::api::Result;
 use serde::Serialize;
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
-use crate::args::node_name::NodeName;
+use crate::args::node_name::{self, NodeName};
 use crate::output::report;
 
 #[derive(Args)]
@@ -20,6 +21,8 @@ pub struct Remove {
     /// Print a JSON object: node, removed
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    confirm: Confirm,
     #[command(flatten)]
     target: Target,
 }
@@ -34,6 +37,13 @@ impl Remove {
     pub fn run(self) -> Result<ExitCode> {
         let (client, options) = self.target.connect()?;
         let node = self.node.of(&client)?;
+        self.confirm.ask_or_warn(Some(&client), || {
+            let forced =
+                ". With --force, all keys of a partition that has no quorum without it are lost";
+            let note = if self.force { forced } else { "" };
+            let node = node_name::describe(node, &client);
+            Ok(format!("removes {node} permanently, without moving its replicas first{note}"))
+        })?;
         client.remove(node, self.force, options).wait()?;
         let text = match self.json {
             true => report::json(&Told { node: node.to_string(), removed: true })?,

@@ -9,6 +9,7 @@ use clap::Args;
 use kvcore::api::{Rescale, Result, Retune, Scaling, Tuning};
 use serde::Serialize;
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
 use crate::args::rescale::RescaleFlags;
 use crate::args::seconds::Seconds;
@@ -37,6 +38,8 @@ pub struct Tune {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -61,6 +64,17 @@ impl Tune {
         if rescales && self.change() != Retune::default() {
             // The preview validates one change and the other comes first, so a bad value changes nothing.
             client.plan_scaling(Vec::new(), Vec::new(), change, options.clone()).wait()?;
+        }
+        if let Some(factor) = change.replication_factor {
+            let current = client.scaling(options.clone()).wait()?.settings.replication_factor;
+            if factor < current {
+                self.confirm.ask_or_warn(Some(&client), || {
+                    Ok(format!(
+                        "lowers the replication factor from {current} to {factor}, which deletes replicas (node failures that a partition then tolerates: {})",
+                        factor.saturating_sub(1) / 2
+                    ))
+                })?;
+            }
         }
         let tuning = client.tune(self.change(), options.clone()).wait()?;
         let scaling = match rescales {

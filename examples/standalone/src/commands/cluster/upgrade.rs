@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use kvcore::api::{Result, UpgradeStatus};
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
 use crate::output::{report, table};
 
@@ -21,6 +22,8 @@ pub enum Upgrade {
     /// Enable the features of this version. Older versions can then neither join nor open the data.
     Finalize {
         #[command(flatten)]
+        confirm: Confirm,
+        #[command(flatten)]
         target: Target,
     },
 }
@@ -33,8 +36,19 @@ impl Upgrade {
                 let status = client.upgrade_status(options).wait()?;
                 if json { report::json(&status)? } else { describe(&status) }
             }
-            Upgrade::Finalize { target } => {
+            Upgrade::Finalize { confirm, target } => {
                 let (client, options) = target.connect()?;
+                let status = client.upgrade_status(options.clone()).wait()?;
+                let level = status.members.iter().filter_map(|member| member.supported).min();
+                // Otherwise there is nothing to finalize, or a member is too old.
+                if level.is_none_or(|level| level > status.level) {
+                    confirm.ask_or_warn(Some(&client), || {
+                        Ok(format!(
+                            "raises the feature level from {} permanently, so older versions can no longer join or open the data",
+                            status.level
+                        ))
+                    })?;
+                }
                 client.finalize_upgrade(options).wait()?;
                 "finalized\n".into()
             }

@@ -1,16 +1,18 @@
 //! `distkv dump`: exports key-value pairs in the format that `load` reads.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use kvcore::api::{Bytes, CallOptions, Error, Kind, Result, Scan, ScanOptions};
+use kvcore::api::{Bytes, CallOptions, Client, Error, Kind, Result, Scan, ScanOptions};
 use serde::Serialize;
 
+use crate::args::confirm::Confirm;
 use crate::args::consistency::Freshness;
 use crate::args::endpoints::{Target, retry};
 use crate::args::path;
@@ -18,8 +20,8 @@ use crate::bulk::atomic_file::Part;
 use crate::bulk::partial_dump::Beginning;
 use crate::bulk::sink::Sink;
 use crate::bulk::ttls::{self, Reader};
-use crate::codec::Format;
-use crate::output::{progress_bar, report};
+use crate::codec::{Format, LINE_BYTES};
+use crate::output::{progress_bar, report, table};
 
 #[derive(Args)]
 pub struct Dump {
@@ -40,6 +42,8 @@ pub struct Dump {
     json: bool,
     #[command(flatten)]
     freshness: Freshness,
+    #[command(flatten)]
+    confirm: Confirm,
     #[command(flatten)]
     target: Target,
 }
@@ -62,11 +66,12 @@ impl Dump {
     pub fn run(self) -> Result<ExitCode> {
         let beginning = self.beginning()?;
         let before = beginning.lines;
+        let (client, _) = self.target.connect()?;
+        self.confirm_replacement(&client)?;
         let mut sink = match self.file() {
             Some(file) => Sink::File(Part::resume(file, beginning.bytes)?),
             None => Sink::lines(self.format),
         };
-        let (client, _) = self.target.connect()?;
         let scan = client.scan(self.options(beginning.last))?;
         let (consistency, prefer) = (self.freshness.consistency(), self.freshness.prefer());
         let reader = Reader {
@@ -79,6 +84,14 @@ impl Dump {
         let dumped = dump(&scan, &reader, self.format, &mut sink, &bar);
         bar.finish_and_clear();
         let Some(dumped) = dumped? else { return Ok(ExitCode::SUCCESS) };
+        if let (0, Some((file, size))) = (before + dumped, self.replaced()) {
+            self.confirm.ask_or_warn(Some(&reader.client), || {
+                Ok(format!(
+                    "replaces {} ({size}) with an empty file, because no key was found",
+                    file.display()
+                ))
+            })?;
+        }
         sink.finish()?;
         if self.file().is_some() {
             let told = Dumped { dumped, before };
@@ -91,6 +104,24 @@ impl Dump {
     /// The file, if it is one.
     fn file(&self) -> Option<&Path> {
         self.file.as_deref().filter(|file| file.as_os_str() != "-")
+    }
+
+    /// The file and its size, if it exists and is not empty.
+    fn replaced(&self) -> Option<(&Path, String)> {
+        let file = self.file()?;
+        let found = fs::metadata(file).ok().filter(|found| found.is_file() && found.len() > 0)?;
+        Some((file, table::bytes(found.len())))
+    }
+
+    fn confirm_replacement(&self, client: &Client) -> Result<()> {
+        let Some((file, size)) = self.replaced() else { return Ok(()) };
+        let effect = |what| Ok(format!("replaces {} ({size}), {what}", file.display()));
+        match is_dump(file, self.format) {
+            true => self.confirm.ask(Some(client), || effect("an earlier dump")),
+            false => self
+                .confirm
+                .ask_or_warn(Some(client), || effect("which is not a dump in this format")),
+        }
     }
 
     /// What was dumped before and is to be gone on with.
@@ -132,6 +163,15 @@ impl Dumped {
             before => format!("dumped {}, after {before} before\n", self.dumped),
         }
     }
+}
+
+/// Whether the first line of a file is one of a dump.
+fn is_dump(file: &Path, format: Format) -> bool {
+    let mut line = Vec::new();
+    let read = File::open(file).and_then(|file| {
+        BufReader::new(file.take(LINE_BYTES as u64 + 1)).read_until(b'\n', &mut line)
+    });
+    read.is_ok() && line.strip_suffix(b"\n").is_some_and(|line| format.read(line).is_ok())
 }
 
 /// How many were written; None if nobody reads them any more.

@@ -7,9 +7,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use kvcore::api::{CallOptions, Client, Error, Kind, Result};
+use kvcore::api::{CallOptions, Client, Error, Kind, Result, ScanOptions};
 use serde::Serialize;
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::{Target, retry};
 use crate::args::path;
 use crate::bulk::batches::Batches;
@@ -17,7 +18,7 @@ use crate::bulk::checkpoint::{Place, Progress};
 use crate::bulk::preview::Preview;
 use crate::codec::Record;
 use crate::import::{self, Receiver};
-use crate::output::{progress_bar, report};
+use crate::output::{progress_bar, report, table};
 
 /// A batch is sent when it has that many bytes, however few its records are.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -41,6 +42,8 @@ pub struct Load {
     /// Print a JSON object: loaded, before (pairs from earlier runs); with --dry-run: format, delimiter, encoding, count, first
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    confirm: Confirm,
     #[command(flatten)]
     target: Target,
 }
@@ -74,9 +77,13 @@ impl Load {
     }
 
     fn load(&self) -> Result<String> {
+        let confirmed = self.ask()?;
         let (progress, start) = self.checkpoint()?;
         let (reader, bytes) = self.open()?;
-        let (client, _) = self.target.connect()?;
+        let client = match confirmed {
+            Some(client) => client,
+            None => self.target.connect()?.0,
+        };
         let bar = progress_bar::bytes("loading", bytes)?;
         let mut loader = Loader {
             batches: Batches::new(client.clone(), start),
@@ -109,6 +116,28 @@ impl Load {
         let loaded =
             Loaded { loaded: loader.parsed.records - start.records, before: start.records };
         if self.json { report::json(&loaded) } else { Ok(loaded.draw()) }
+    }
+
+    /// Asks unless the cluster is empty, before the checkpoint is touched. Returns the client if that needed one.
+    fn ask(&self) -> Result<Option<Client>> {
+        let file = fs::metadata(&self.file).ok().filter(|file| !file.is_dir());
+        let Some(file) = file.filter(|_| !self.is_stdin() && self.confirm.asks()) else {
+            return Ok(None);
+        };
+        let (client, _) = self.target.connect()?;
+        let first = ScanOptions { keys_only: true, limit: Some(1), ..ScanOptions::default() };
+        // A user may be allowed to write some keys, but not to scan all.
+        if !client.scan(first)?.next().wait().is_ok_and(|pairs| pairs.is_empty()) {
+            self.confirm.ask(Some(&client), || {
+                let size = file.is_file().then(|| format!(" ({})", table::bytes(file.len())));
+                Ok(format!(
+                    "loads {}{}, and overwrites existing keys that are in it; --dry-run shows its contents",
+                    self.file.display(),
+                    size.unwrap_or_default()
+                ))
+            })?;
+        }
+        Ok(Some(client))
     }
 
     fn is_stdin(&self) -> bool {

@@ -1,15 +1,21 @@
 //! `distkv count` and `delete-prefix`: commands on all keys with a prefix.
 
 use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use kvcore::api::{CallOptions, Client, Kind, Result};
 
 use super::kv::bytes;
+use crate::args::confirm::Confirm;
 use crate::args::consistency::Freshness;
 use crate::args::endpoints::Target;
-use crate::output::report;
+use crate::output::{findings, report};
+
+/// How long the question of `delete-prefix` waits for the number of keys.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub struct Count {
@@ -48,6 +54,8 @@ pub struct DeletePrefix {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -55,6 +63,9 @@ impl DeletePrefix {
     pub fn run(self) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
         let needs_flag = self.prefix.is_empty() && !self.allow_all;
+        if !needs_flag {
+            self.confirm.ask_or_warn(Some(&client), || Ok(self.effect(&client)))?;
+        }
         let delete = if self.keep_locks {
             Client::delete_prefix_keeping_locks
         } else {
@@ -68,5 +79,19 @@ impl DeletePrefix {
             })?;
         report::print_number("deleted", deleted, self.json)?;
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn effect(&self, client: &Client) -> String {
+        let mut effect = format!("deletes {}", findings::keys_with(self.prefix.as_bytes()));
+        if self.confirm.asks() {
+            let counting = client.count(bytes(self.prefix.clone()), CallOptions::default());
+            // A rate quota may refuse the count, but never the delete.
+            effect += &match counting.wait_for(COUNT_TIMEOUT) {
+                Some(Ok(count)) => format!(" ({count} now)"),
+                _ => " (they could not be counted)".into(),
+            };
+            counting.cancel();
+        }
+        effect + if self.keep_locks { ", except held locks and elections" } else { "" }
     }
 }

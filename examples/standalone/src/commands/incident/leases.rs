@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args};
 use kvcore::api::{CallOptions, Coverage, Error, Kind, LeaseId, Result};
 use serde_json::json;
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
 use crate::args::rows::Rows;
 use crate::codec;
@@ -73,12 +74,21 @@ pub struct RevokeLeases {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
     target: Target,
 }
 
 impl RevokeLeases {
     pub fn run(self) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
+        if let Some(owner) = &self.owner {
+            self.confirm.ask_or_warn(Some(&client), || {
+                let total =
+                    client.leases(Some(owner.clone()), 1, CallOptions::default()).wait()?.total;
+                Ok(format!("revokes all leases of {owner:?} ({total} now), and deletes their keys"))
+            })?;
+        }
         let (mut revoked, mut coverage) = (0, Coverage::default());
         let mut revoke = |ids: Vec<LeaseId>| {
             client.revoke_leases(&ids, CallOptions::default()).wait().map(|count| revoked += count)

@@ -8,6 +8,7 @@ use clap::Args;
 use kvcore::api::{Error, Fence, Kind, Result};
 use serde_json::json;
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
 use crate::args::rows::Rows;
 use crate::codec;
@@ -88,6 +89,8 @@ pub struct BreakLock {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -107,7 +110,16 @@ impl BreakLock {
             None => {
                 let free =
                     || Error::new(Kind::NotFound, "nobody holds the lock; see `distkv locks`");
-                client.get(fence(0).key, options.clone()).wait()?.ok_or_else(free)?.revision
+                let held = client.get(fence(0).key, options.clone()).wait()?.ok_or_else(free)?;
+                // A token that is given can only match the holder that the user has seen.
+                self.confirm.ask_or_warn(Some(&client), || {
+                    Ok(format!(
+                        "takes \"{}\" from its current holder (token {}), which may go on working beside the next one",
+                        findings::key(&name),
+                        held.revision
+                    ))
+                })?;
+                held.revision
             }
         };
         if !client.break_lock(fence(token), options).wait()? {

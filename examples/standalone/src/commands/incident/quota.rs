@@ -10,6 +10,7 @@ use clap::Subcommand;
 use kvcore::api::{QuotaList, Result};
 use serde_json::json;
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
 use crate::codec;
 use crate::output::{findings, report, table};
@@ -34,11 +35,13 @@ pub enum Quota {
     /// Once the prefix has this size, puts under it fail with TooLarge, and deletes still work. The size is measured
     /// in the background, so the prefix can exceed it by the writes of a few seconds.
     Size {
-        /// The key prefix; an empty one covers all keys
+        /// The key prefix, in which * is no wildcard; an empty one covers all keys
         prefix: OsString,
         /// A size such as 10GiB, or off
         #[arg(value_name = "SIZE")]
         bytes: Limit<ByteSize>,
+        #[command(flatten)]
+        confirm: Confirm,
         #[command(flatten)]
         target: Target,
     },
@@ -78,8 +81,14 @@ impl Quota {
                     .wait()
                     .map(|()| confirmation(rate.is_some()))?
             }
-            Quota::Size { prefix, bytes: Limit(size), target } => {
+            Quota::Size { prefix, bytes: Limit(size), confirm, target } => {
                 let (client, options) = target.connect()?;
+                if let Some(size) = size.filter(|_| prefix.is_empty()) {
+                    confirm.ask_or_warn(Some(&client), || {
+                        let size = table::bytes(size.as_u64());
+                        Ok(format!("refuses puts beyond {size} for {}", findings::keys_with(b"")))
+                    })?;
+                }
                 let set = client.set_size_quota(
                     prefix.into_vec().into(),
                     size.map(|size| size.as_u64()),

@@ -13,14 +13,15 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Args};
 use indicatif::ProgressBar;
 use kvcore::api::{
-    self, BackupInfo, BackupOptions, Destination, Error, Kind, Op, PrefixRestoreOptions,
-    RestoreOptions, Result, Source,
+    self, BackupInfo, BackupOptions, BackupOrigin, Bytes, Client, Destination, Error, Kind, Op,
+    PrefixRestoreOptions, RestoreOptions, RestoredPrefix, Result, Source,
 };
 use signal_hook::consts::{SIGINT, SIGTERM};
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
 use crate::args::path;
-use crate::output::{backup, progress_bar, report};
+use crate::output::{backup, findings, progress_bar, report};
 use crate::signals::Listener;
 use crate::{logging, malloc};
 
@@ -39,6 +40,8 @@ pub struct Backup {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -46,6 +49,9 @@ impl Backup {
     pub fn run(self) -> Result<ExitCode> {
         let destination = destination(&self.dest)?;
         let (client, _) = self.target.connect()?;
+        confirm_replacement(&self.confirm, Some(&client), &self.dest, |old| {
+            Ok(old.cluster == client.status().wait()?.cluster)
+        })?;
         let (bar, progress) = progress_bar::reported("backing up")?;
         let mut options = BackupOptions::default();
         (options.rate, options.progress) = (self.rate.as_u64(), Some(progress));
@@ -91,6 +97,8 @@ pub struct Restore {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
     target: Target,
 }
 
@@ -135,12 +143,15 @@ impl Restore {
 
     fn run_for_prefix(self, prefix: OsString) -> Result<ExitCode> {
         let (client, _) = self.target.connect()?;
+        let prefix = Bytes::from(prefix.into_vec());
+        if !self.dry_run {
+            self.confirm_prefix(&client, &prefix)?;
+        }
         let (bar, progress) = progress_bar::reported("reading")?;
         let mut options = PrefixRestoreOptions::default();
         (options.overwrite, options.dry_run, options.progress) =
             (self.overwrite, self.dry_run, Some(progress));
-        let counts =
-            complete(|| client.restore_prefix(self.src, prefix.into_vec().into(), options), &bar)?;
+        let counts = complete(|| client.restore_prefix(self.src, prefix, options), &bar)?;
         let text =
             if self.json { report::json(&counts)? } else { backup::restored_prefix(&counts) };
         report::print(text.as_bytes())?;
@@ -150,6 +161,66 @@ impl Restore {
             report::say("This was a dry run: nothing was written.");
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn confirm_prefix(&self, client: &Client, prefix: &Bytes) -> Result<()> {
+        // Reading a pipe would consume it, and the restore refuses one anyway.
+        if !self.src.is_file() {
+            return Ok(());
+        }
+        let origin = api::backup_origin(&self.src)?;
+        let is_foreign = client.status().wait().is_ok_and(|it| it.cluster != origin.cluster);
+        let effect = || {
+            let mut effect = format!(
+                "restores {}, to their state at {}, and {} those that exist",
+                findings::keys_with(prefix),
+                backup::time(origin.created_ms),
+                if self.overwrite { "OVERWRITES" } else { "keeps" }
+            );
+            if self.confirm.asks() {
+                let mut options = PrefixRestoreOptions::default();
+                let (bar, progress) = progress_bar::reported("counting")?;
+                (options.dry_run, options.progress) = (true, Some(progress));
+                // Without `complete`, whose signal handlers would outlast it and disable Ctrl-C at the question.
+                let counts =
+                    client.restore_prefix(self.src.clone(), prefix.clone(), options).wait();
+                bar.finish_and_clear();
+                let RestoredPrefix { restored, kept, .. } = counts?;
+                effect += &format!(" (absent: {restored}, existing: {kept})");
+            }
+            if is_foreign {
+                effect += &format!(
+                    ". The backup is of ANOTHER cluster, {}, whose key group rules for these keys are declared permanently",
+                    origin.cluster
+                );
+            }
+            Ok(effect)
+        };
+        match self.overwrite || prefix.is_empty() || is_foreign {
+            true => self.confirm.ask_or_warn(Some(client), effect),
+            false => self.confirm.ask(Some(client), effect),
+        }
+    }
+}
+
+/// Asks before a backup replaces an earlier one. The core refuses those that are not `replaceable`, and other files.
+pub fn confirm_replacement(
+    confirm: &Confirm,
+    client: Option<&Client>,
+    file: &Path,
+    replaceable: impl FnOnce(&BackupOrigin) -> Result<bool>,
+) -> Result<()> {
+    if is_stream(file) || !file.metadata().is_ok_and(|found| found.is_file() && found.len() > 0) {
+        return Ok(());
+    }
+    let effect = |what: String| Ok(format!("replaces {}, {what}", file.display()));
+    match api::backup_origin(file) {
+        Ok(old) if confirm.asks() && replaceable(&old)? => confirm
+            .ask(client, || effect(format!("the backup of {}", backup::time(old.created_ms)))),
+        Err(error) if error.kind() != Kind::InvalidArgument => confirm.ask_or_warn(client, || {
+            effect("a backup that is corrupt or has a newer format".into())
+        }),
+        _ => Ok(()),
     }
 }
 

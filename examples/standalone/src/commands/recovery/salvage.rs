@@ -6,7 +6,8 @@ use std::process::ExitCode;
 use clap::Args;
 use kvcore::api::{self, Error, Kind, Result, Survival};
 
-use super::backup::{destination, is_stream};
+use super::backup::{confirm_replacement, destination, is_stream};
+use crate::args::confirm::Confirm;
 use crate::args::path;
 use crate::logging;
 use crate::output::{backup, progress_bar, report};
@@ -25,6 +26,8 @@ pub struct Salvage {
     /// Print one JSON object at the end: report, and backup (null without --out)
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    confirm: Confirm,
 }
 
 impl Salvage {
@@ -43,6 +46,11 @@ impl Salvage {
         {
             let message = "some data is missing from these directories, so nothing was written; name all survivors, or accept the loss with --allow-missing";
             return Err(Error::new(Kind::InvalidArgument, message));
+        }
+        if let Some(out) = &self.out {
+            confirm_replacement(&self.confirm, None, out, |old| {
+                Ok(old.salvaged && old.cluster == salvage.report().cluster)
+            })?;
         }
         let (bar, progress) = progress_bar::reported("salvaging")?;
         let written = destination.map(|destination| salvage.write(destination, progress.as_ref()));

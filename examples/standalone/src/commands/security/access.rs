@@ -13,8 +13,9 @@ use kvcore::api::{
 };
 use serde_json::{Value, json};
 
+use crate::args::confirm::Confirm;
 use crate::args::endpoints::Target;
-use crate::output::{report, table};
+use crate::output::{findings, report, table};
 
 #[derive(Subcommand)]
 pub enum User {
@@ -33,6 +34,8 @@ pub enum User {
         /// The user's name
         name: String,
         #[command(flatten)]
+        confirm: Confirm,
+        #[command(flatten)]
         target: Target,
     },
     /// Give a role to a user; the built-in role admin allows everything.
@@ -50,6 +53,8 @@ pub enum User {
         name: String,
         /// The role's name
         role: String,
+        #[command(flatten)]
+        confirm: Confirm,
         #[command(flatten)]
         target: Target,
     },
@@ -77,6 +82,8 @@ pub enum Role {
         /// The role's name
         name: String,
         #[command(flatten)]
+        confirm: Confirm,
+        #[command(flatten)]
         target: Target,
     },
     /// Set a role's permission on a key prefix, replacing any earlier one on that prefix.
@@ -86,8 +93,10 @@ pub enum Role {
         /// What the role may do
         #[arg(value_parser = permission_parser())]
         permission: Permission,
-        /// The key prefix; an empty one covers all keys
+        /// The key prefix, in which * is no wildcard; an empty one covers all keys
         prefix: OsString,
+        #[command(flatten)]
+        confirm: Confirm,
         #[command(flatten)]
         target: Target,
     },
@@ -97,6 +106,8 @@ pub enum Role {
         role: String,
         /// The key prefix, as it was granted
         prefix: OsString,
+        #[command(flatten)]
+        confirm: Confirm,
         #[command(flatten)]
         target: Target,
     },
@@ -132,14 +143,20 @@ impl User {
     pub fn run(self) -> Result<ExitCode> {
         match self {
             User::Add { name, roles, target } => add_user(&target, &name, roles),
-            User::Remove { name, target } => {
-                apply(&target, AccessChange::RemoveUser { user: name }, "removed\n")
+            User::Remove { name, confirm, target } => {
+                let effect = format!(
+                    "removes the user {name:?} and its tokens, which cannot be created again"
+                );
+                let change = AccessChange::RemoveUser { user: name };
+                apply_confirmed(&target, &confirm, effect, change, "removed\n")
             }
             User::Grant { name, role, target } => {
                 apply(&target, AccessChange::GrantRole { user: name, role }, "granted\n")
             }
-            User::Revoke { name, role, target } => {
-                apply(&target, AccessChange::RevokeRole { user: name, role }, "revoked\n")
+            User::Revoke { name, role, confirm, target } => {
+                let effect = format!("takes the role {role:?} from the user {name:?}");
+                let change = AccessChange::RevokeRole { user: name, role };
+                apply_confirmed(&target, &confirm, effect, change, "revoked\n")
             }
             User::List { json: true, target } => print(&report::json(&list(&target)?.users)?),
             User::List { json: false, target } => print(&user_table(&list(&target)?.users)),
@@ -153,16 +170,35 @@ impl Role {
             Role::Add { name, target } => {
                 apply(&target, AccessChange::AddRole { role: name }, "added\n")
             }
-            Role::Remove { name, target } => {
-                apply(&target, AccessChange::RemoveRole { role: name }, "removed\n")
+            Role::Remove { name, confirm, target } => {
+                let effect = format!(
+                    "removes the role {name:?} and its grants, and takes it from all its users"
+                );
+                let change = AccessChange::RemoveRole { role: name };
+                apply_confirmed(&target, &confirm, effect, change, "removed\n")
             }
-            Role::Grant { role, permission, prefix, target } => {
+            Role::Grant { role, permission, prefix, confirm, target } => {
                 let prefix = prefix.into_vec();
-                apply(&target, AccessChange::GrantPrefix { role, prefix, permission }, "granted\n")
+                let effect = prefix.is_empty().then(|| {
+                    format!(
+                        "gives the role {role:?} {permission} access to {}",
+                        findings::keys_with(&prefix)
+                    )
+                });
+                let change = AccessChange::GrantPrefix { role, prefix, permission };
+                match effect {
+                    Some(effect) => apply_confirmed(&target, &confirm, effect, change, "granted\n"),
+                    None => apply(&target, change, "granted\n"),
+                }
             }
-            Role::Revoke { role, prefix, target } => {
+            Role::Revoke { role, prefix, confirm, target } => {
                 let prefix = prefix.into_vec();
-                apply(&target, AccessChange::RevokePrefix { role, prefix }, "revoked\n")
+                let effect = format!(
+                    "revokes the grant of the role {role:?} on {}",
+                    findings::keys_with(&prefix)
+                );
+                let change = AccessChange::RevokePrefix { role, prefix };
+                apply_confirmed(&target, &confirm, effect, change, "revoked\n")
             }
             Role::List { json: true, target } => {
                 let roles: Vec<_> = list(&target)?.roles.iter().map(role_json).collect();
@@ -210,6 +246,19 @@ fn apply(target: &Target, change: AccessChange, confirmation: &str) -> Result<Ex
     let (client, options) = target.connect()?;
     client.change_access(change, options).wait()?;
     print(confirmation)
+}
+
+fn apply_confirmed(
+    target: &Target,
+    confirm: &Confirm,
+    effect: String,
+    change: AccessChange,
+    result: &str,
+) -> Result<ExitCode> {
+    let (client, options) = target.connect()?;
+    confirm.ask_or_warn(Some(&client), || Ok(effect))?;
+    client.change_access(change, options).wait()?;
+    print(result)
 }
 
 fn list(target: &Target) -> Result<AccessList> {

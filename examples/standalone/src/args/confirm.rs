@@ -1,0 +1,144 @@
+//! The question before a destructive command, and the `--yes` flag that skips it.
+//!
+//! Without a terminal nothing is asked or refused, because scripts predate the question.
+
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
+use std::os::fd::AsFd;
+
+use clap::Args;
+use kvcore::api::{Client, Error, Kind, Result};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+
+use super::environment;
+use crate::terminal;
+
+/// A job with a terminal that nobody watches must not wait forever.
+const TIMEOUT: Timespec = Timespec { tv_sec: 300, tv_nsec: 0 };
+/// A terminal's longest line.
+const ANSWER_BYTES: u64 = 4096;
+/// The members whose addresses are shown.
+const ADDRESSES: usize = 5;
+
+#[derive(Args)]
+pub struct Confirm {
+    /// Do not ask for confirmation on a terminal, and do not warn without one [env: DISTKV_YES]
+    #[arg(short, long)]
+    yes: bool,
+}
+
+impl Confirm {
+    fn is_given(&self) -> bool {
+        self.yes || environment::get("yes").is_some_and(|value| value == "true" || value == "1")
+    }
+
+    /// Whether a question would be asked.
+    pub fn asks(&self) -> bool {
+        // A background job, or one under `timeout`, would be stopped by reading its terminal.
+        let in_background = || {
+            rustix::termios::tcgetpgrp(io::stdin())
+                .is_ok_and(|group| group != rustix::process::getpgrp())
+        };
+        !self.is_given() && io::stdin().is_terminal() && *terminal::STDERR && !in_background()
+    }
+
+    /// Asks on a terminal, and does nothing elsewhere. For what scripts do routinely.
+    ///
+    /// `effect` completes the sentence "This ...", and is called only if it is shown. `client` is connected to the
+    /// cluster that the command uses, if there is one.
+    ///
+    /// # Errors
+    /// `Cancelled` unless the answer is yes; those of `effect`.
+    pub fn ask(
+        &self,
+        client: Option<&Client>,
+        effect: impl FnOnce() -> Result<String>,
+    ) -> Result<()> {
+        if !self.asks() {
+            return Ok(());
+        }
+        let effect = terminal::cell(&effect()?);
+        let cluster = client.map(|client| format!("Cluster: {}\n", cluster(client)));
+        write!(io::stderr(), "This {effect}.\n{}Continue? [y/N] ", cluster.unwrap_or_default())?;
+        read_answer(io::stdin().lock(), &TIMEOUT)
+    }
+
+    /// As [`ask`](Confirm::ask), but without a terminal it writes a warning to stderr.
+    ///
+    /// # Errors
+    /// As [`ask`](Confirm::ask).
+    pub fn ask_or_warn(
+        &self,
+        client: Option<&Client>,
+        effect: impl FnOnce() -> Result<String>,
+    ) -> Result<()> {
+        if self.is_given() || self.asks() {
+            return self.ask(client, effect);
+        }
+        let effect = terminal::cell(&effect()?);
+        let cluster = client.map(|client| format!(" Cluster: {}.", cluster(client)));
+        let cluster = cluster.unwrap_or_default();
+        // A closed stderr must not stop a script.
+        drop(writeln!(
+            io::stderr(),
+            "warning: this {effect}.{cluster} Pass --yes if that is intended."
+        ));
+        Ok(())
+    }
+}
+
+/// The id of the cluster and the addresses of its members. A failure to get them does not stop the command.
+fn cluster(client: &Client) -> String {
+    let (status, members) = (client.status(), client.members());
+    let text = match status.wait().and_then(|status| Ok((status, members.wait()?))) {
+        Ok((status, members)) => {
+            let shown = members.iter().take(ADDRESSES).map(|member| member.address.as_str());
+            let more = match members.len().saturating_sub(ADDRESSES) {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            format!("{} at {}{more}", status.cluster, Vec::from_iter(shown).join(", "))
+        }
+        Err(error) => format!("unknown ({error})"),
+    };
+    terminal::cell(&text)
+}
+
+fn read_answer(input: impl Read + AsFd, timeout: &Timespec) -> Result<()> {
+    let ready = retry_on_intr(|| poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(timeout)));
+    let mut line = Vec::new();
+    if ready.map_err(io::Error::from)? > 0 {
+        BufReader::new(input.take(ANSWER_BYTES)).read_until(b'\n', &mut line)?;
+    }
+    if !line.ends_with(b"\n") {
+        writeln!(io::stderr())?;
+    }
+    if matches!(line.trim_ascii().to_ascii_lowercase().as_slice(), b"y" | b"yes") {
+        return Ok(());
+    }
+    let message = "not confirmed, so nothing was changed; answer y, or pass --yes or set DISTKV_YES=true to skip the question";
+    Err(Error::new(Kind::Cancelled, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_yes_confirms() {
+        for (typed, confirms) in [
+            ("y\n", true),
+            (" YES \n", true),
+            ("\n", false),
+            ("n\n", false),
+            ("yesterday\n", false),
+            // Nothing is typed until the timeout.
+            ("", false),
+        ] {
+            let (input, mut keyboard) = io::pipe().unwrap();
+            keyboard.write_all(typed.as_bytes()).unwrap();
+            let answer = read_answer(input, &Timespec { tv_sec: 0, tv_nsec: 1_000_000 });
+            assert_eq!(answer.err().map(|it| it.kind()), (!confirms).then_some(Kind::Cancelled));
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Empty arguments, globs and misspelt variables, and the key group rules of a partial restore.
+
+use cluster::Stage;
+
+use crate::confirmation::Operator;
+
+#[test]
+fn an_empty_argument_does_not_mean_everything() {
+    let stage = Stage::new();
+    let operator = Operator::new(&stage, "node", 1, &[]);
+    operator.quietly("distkv put a 1 && distkv queue put mail 1 && distkv user add ann");
+    let state = "distkv count; distkv user list";
+    let before = operator.quietly(state);
+    for line in [
+        "delete ''",
+        "delete-prefix ''",
+        "queue delete '' ''",
+        "break-lock ''",
+        "disconnect ''",
+        "remove '' --force",
+        "user remove ''",
+        "role remove ''",
+        "token revoke ''",
+        "quota rate '' 1",
+        "colocate '' --segments=0",
+        "tune --replication-factor ''",
+        "backup ''",
+        "dump ''",
+        "load ''",
+        "restore '' --prefix a",
+    ] {
+        let ran = operator.script(&format!("distkv {line}"));
+        assert!(matches!(ran.code, Some(1 | 2)) && ran.stderr.contains("error"), "{line}: {ran:?}");
+    }
+    assert_eq!(operator.quietly(state), before);
+}
+
+#[test]
+fn a_glob_in_a_prefix_gets_a_warning() {
+    let stage = Stage::new();
+    let operator = Operator::new(&stage, "node", 1, &[]);
+    operator.quietly("distkv put logs/1 x && distkv put 'dns/*.org' x && distkv role add app");
+    operator.quietly("distkv backup b");
+    for (line, subject) in [
+        ("quota size 'logs/*' 1GiB", "this quota"),
+        ("role grant app read 'logs/*'", "this grant"),
+        ("delete-prefix 'logs/*'", "this prefix"),
+        ("count 'logs/*'", "this prefix"),
+        ("scan --prefix 'logs/*'", "this prefix"),
+        ("dump d --prefix 'logs/*'", "this prefix"),
+        ("restore b --prefix 'logs/*'", "this prefix"),
+    ] {
+        let ran = operator.script(&format!("distkv {line}"));
+        assert!(ran.stderr.contains(&format!("not a wildcard, so {subject}")), "{line}: {ran:?}");
+        ran.ok();
+    }
+    operator.quietly("distkv quota size 'logs/*' off && distkv quota size logs/ 1GiB");
+    assert_eq!(operator.quietly("distkv scan --prefix 'dns/*'"), "dns/*.org\tx\n");
+    assert_eq!(operator.quietly("distkv count 'dns/*'; distkv delete-prefix 'dns/*' -y"), "1\n1\n");
+}
+
+#[test]
+fn a_misspelt_variable_gets_a_warning_without_its_value() {
+    let stage = Stage::new();
+    let operator = Operator::new(&stage, "node", 1, &[]);
+    let ran = operator.script("export DISTKV_TOKN=secret; distkv count");
+    assert!(ran.stderr.contains("did you mean DISTKV_TOKEN?"), "{ran:?}");
+    assert!(!ran.stderr.contains("secret"), "{ran:?}");
+    assert_eq!(ran.ok(), "0\n");
+    operator.quietly("export DISTKV_VERSION=1 DISTKV_TOKN=; distkv count");
+    operator.quietly("distkv lock job -- \"$PROGRAM\" count");
+
+    // The missing file ends the node before it listens.
+    let serve = "\"$PROGRAM\" serve --listen=127.0.0.1:0 --log-format=json --config=missing";
+    let ran = operator.script(&format!("DISTKV_DATADIR=d DISTKV_PEERS=p {serve}"));
+    for words in ["did you mean DISTKV_DATA_DIR?", "DISTKV_PEERS is unknown"] {
+        let record = ran.stderr.lines().find(|line| line.contains(words));
+        assert!(record.is_some_and(|record| record.starts_with('{')), "{ran:?}");
+    }
+}
+
+#[test]
+fn a_partial_restore_declares_the_rules_of_its_keys() {
+    let stage = Stage::new();
+    let [source, target] = ["source", "target"].map(|name| Operator::new(&stage, name, 1, &[]));
+    for prefix in ["app/user/", "app/empty/", "order/", "used/", "other/"] {
+        source.quietly(&format!("distkv colocate {prefix} --segments=1"));
+    }
+    let puts = "--put app/user/7/a 1 --put order/7/a 2 --put used/7/a 3 --put other/7/a 4";
+    source.quietly(&format!("distkv commit {puts}; distkv queue put mail 1; distkv backup b"));
+    let restore = |flags: &str| target.script(&format!("distkv restore b --yes {flags}"));
+    let rules = || target.quietly("distkv colocations");
+
+    let dry = restore("--prefix app/ --dry-run");
+    assert_eq!(
+        dry.stderr.matches("would declare the backup's key group rule").count(),
+        2,
+        "{dry:?}"
+    );
+    restore("--prefix order/8/").ok();
+    assert_eq!(rules(), "");
+    for _ in 0..2 {
+        target.quietly("distkv restore b --yes --prefix app/");
+        assert!(!restore("--prefix app/ --dry-run").stderr.contains("declare"));
+        assert_eq!(rules(), "app/user/\t1\napp/empty/\t1\n");
+    }
+    restore("--prefix order/7/").ok();
+    let declared = "app/user/\t1\napp/empty/\t1\norder/\t1\n";
+    assert_eq!(rules(), declared);
+
+    // One prefix has keys, and the other a different rule.
+    target.quietly("distkv put used/8/a 5 && distkv colocate other/ --segments=2");
+    let ran = restore("--prefix ''");
+    assert_eq!(ran.stderr.matches("without the backup's key group rule").count(), 2, "{ran:?}");
+    assert!(ran.stderr.contains("`used/`") && ran.stderr.contains("`other/`"), "{ran:?}");
+    ran.ok();
+    assert_eq!(rules(), format!("{declared}other/\t2\n"));
+    let all = "app/user/7/a\t1\norder/7/a\t2\nother/7/a\t4\nused/7/a\t3\nused/8/a\t5\n";
+    assert_eq!(target.quietly("distkv scan"), all);
+    assert_eq!(target.quietly("distkv count app/user/7/"), "1\n");
+}
