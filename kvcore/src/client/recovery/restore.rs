@@ -65,7 +65,7 @@ impl Client {
         let (id, info) = (verified.id, verified.info.clone());
         verified.header.check_partitions(partitions)?;
         let revision =
-            verified.header.restored_revision(options.revision_floor, self.seam.clock.wall_ms())?;
+            verified.header.restored_revision(options.revision_floor, self.time().now_ms())?;
 
         let open = self.at_all(partitions, id, Step::Check(true), timeout).await?;
         if open == 0 {
