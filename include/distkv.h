@@ -75,7 +75,7 @@
  * and distkv_client_open pass it on, so that a library older than the header returns DISTKV_UNSUPPORTED instead
  * of misbehaving.
  */
-#define DISTKV_API_VERSION 12
+#define DISTKV_API_VERSION 13
 
 /**
  * No error.
@@ -3202,8 +3202,8 @@ distkv_future *distkv_client_tune_async(const distkv_client *client, const distk
 
 /**
  * Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member
- * answers and every replica is up to date. A successful call only means that the check ran. It passed if the
- * JSON is "[]". Since API version 9.
+ * answers and every replica is up to date. To get an error otherwise, call distkv_client_health. A successful
+ * call only means that the check ran. It passed if the JSON is "[]". Since API version 9.
  *
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
  * @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
@@ -3223,8 +3223,50 @@ distkv_future *distkv_client_health_json_async(const distkv_client *client,
                                                const distkv_options *options);
 
 /**
+ * Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do not
+ * count.
+ *
+ * DISTKV_UNAVAILABLE, with the problems in its message, if it is not. Since API version 13.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_health(const distkv_client *client,
+                                   const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_health, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_health_async(const distkv_client *client,
+                                          const distkv_options *options);
+
+/**
+ * Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+ * certificate. The cluster is healthy only if there are no problems. Since API version 13.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms"} (later
+ * versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_health_report_json(const distkv_client *client,
+                                               const distkv_options *options,
+                                               distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_health_report_json, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_health_report_json_async(const distkv_client *client,
+                                                      const distkv_options *options);
+
+/**
  * Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
- * stopped: every partition and the metadata group keep a quorum without it.
+ * stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it as
+ * their only relay. To get an error otherwise, call distkv_client_ok_to_stop.
  *
  * DISTKV_NOT_FOUND for an unknown id. A successful call only means that the check ran. It passed if the JSON is
  * "[]". Since API version 9.
@@ -3248,6 +3290,30 @@ distkv_error *distkv_client_ok_to_stop_json(const distkv_client *client,
 distkv_future *distkv_client_ok_to_stop_json_async(const distkv_client *client,
                                                    const char *node,
                                                    const distkv_options *options);
+
+/**
+ * Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+ * quorum without it, and no two members depend on it as their only relay.
+ *
+ * DISTKV_UNAVAILABLE, with the reasons in its message, if it must not be stopped; DISTKV_NOT_FOUND for an
+ * unknown id. Since API version 13.
+ *
+ * @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_ok_to_stop(const distkv_client *client,
+                                       const char *node,
+                                       const distkv_options *options);
+
+/**
+ * Asynchronous form of distkv_client_ok_to_stop, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_ok_to_stop_async(const distkv_client *client,
+                                              const char *node,
+                                              const distkv_options *options);
 
 /**
  * Returns the cluster's feature level, and the highest level that each member supports. For administrators only.

@@ -443,7 +443,7 @@ public:
     }
 
     /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-    /// member answers and every replica is up to date.
+    /// member answers and every replica is up to date. To get an error otherwise, call health.
     ///
     /// A successful call only means that the check ran. It passed if the JSON is "[]".
     ///
@@ -464,8 +464,47 @@ public:
         });
     }
 
+    /// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do
+    /// not count.
+    ///
+    /// errc::unavailable, with the problems in its message, if it is not.
+    result<void> health(time_limit timeout = {}) const
+    {
+        return outcome(settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_health(c_client(), given);
+        }));
+    }
+    future<void> health_async(time_limit timeout = {}) const
+    {
+        const auto take = take_nothing;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_health_async(c_client(), given);
+        });
+    }
+
+    /// Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+    /// certificate. The cluster is healthy only if there are no problems.
+    ///
+    /// distkv_client_health_report_json describes the arguments and the JSON.
+    result<std::string> health_report_json(time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_health_report_json(c_client(), given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> health_report_json_async(time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_health_report_json_async(c_client(), given);
+        });
+    }
+
     /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-    /// stopped: every partition and the metadata group keep a quorum without it.
+    /// stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it
+    /// as their only relay. To get an error otherwise, call ok_to_stop.
     ///
     /// errc::not_found for an unknown id.
     ///
@@ -485,6 +524,25 @@ public:
         const auto take = take_string<distkv_future_get_json>;
         return detail::begin(timeout, take, [&](const distkv_options *given) {
             return distkv_client_ok_to_stop_json_async(c_client(), to_name(node), given);
+        });
+    }
+
+    /// Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+    /// quorum without it, and no two members depend on it as their only relay.
+    ///
+    /// errc::unavailable, with the reasons in its message, if it must not be stopped; errc::not_found for an
+    /// unknown id.
+    result<void> ok_to_stop(const std::string &node, time_limit timeout = {}) const
+    {
+        return outcome(settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_ok_to_stop(c_client(), to_name(node), given);
+        }));
+    }
+    future<void> ok_to_stop_async(const std::string &node, time_limit timeout = {}) const
+    {
+        const auto take = take_nothing;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_ok_to_stop_async(c_client(), to_name(node), given);
         });
     }
 

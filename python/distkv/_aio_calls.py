@@ -10,6 +10,7 @@ from ._reports import (
     AccessList,
     Colocation,
     DeadJob,
+    HealthReport,
     Member,
     Plan,
     QueueStats,
@@ -217,21 +218,43 @@ class ForwardedMethods:
 
     async def health(self, *, timeout: Duration | None = None) -> Verdict:
         """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-        member answers and every replica is up to date.
+        member answers and every replica is up to date. To get an error otherwise, call `require_healthy()`.
 
         The result is a `Verdict`: it is true if the check passed, and has the list as `problems`."""
         result: Verdict = await self._client.health(timeout=timeout)
         return result
 
+    async def require_healthy(self, *, timeout: Duration | None = None) -> None:
+        """Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do
+        not count.
+
+        UnavailableError, with the problems in its message, if it is not."""
+        await self._client.require_healthy(timeout=timeout)
+
+    async def health_report(self, *, timeout: Duration | None = None) -> HealthReport:
+        """Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+        certificate. The cluster is healthy only if there are no problems."""
+        result: HealthReport = await self._client.health_report(timeout=timeout)
+        return result
+
     async def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Verdict:
         """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-        stopped: every partition and the metadata group keep a quorum without it.
+        stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it
+        as their only relay. To get an error otherwise, call `require_ok_to_stop()`.
 
         NotFoundError for an unknown id.
 
         The result is a `Verdict`: it is true if the check passed, and has the list as `problems`."""
         result: Verdict = await self._client.ok_to_stop(node, timeout=timeout)
         return result
+
+    async def require_ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> None:
+        """Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+        quorum without it, and no two members depend on it as their only relay.
+
+        UnavailableError, with the reasons in its message, if it must not be stopped; NotFoundError for an unknown
+        id."""
+        await self._client.require_ok_to_stop(node, timeout=timeout)
 
     async def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:
         """Returns the cluster's feature level, and the highest level that each member supports. For administrators

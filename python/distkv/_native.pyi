@@ -21,6 +21,7 @@ from ._reports import (
     AccessList,
     Colocation,
     DeadJob,
+    HealthReport,
     Member,
     Plan,
     QueueStats,
@@ -1036,15 +1037,29 @@ class Client(MutableMapping[bytes, bytes]):
         """
     def health(self, *, timeout: Duration | None = None) -> Verdict:
         """Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-        member answers and every replica is up to date.
+        member answers and every replica is up to date. To get an error otherwise, call `require_healthy()`.
 
         The result is a `Verdict`: it is true if the check passed, and has the list as `problems`.
 
             >>> problems = db.health().problems
         """
+    def require_healthy(self, *, timeout: Duration | None = None) -> None:
+        """Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do
+        not count.
+
+        UnavailableError, with the problems in its message, if it is not.
+        """
+    def health_report(self, *, timeout: Duration | None = None) -> HealthReport:
+        """Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+        certificate. The cluster is healthy only if there are no problems.
+
+            >>> db.health_report().warnings[0].endswith("run at least three nodes")
+            True
+        """
     def ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> Verdict:
         """Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-        stopped: every partition and the metadata group keep a quorum without it.
+        stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it
+        as their only relay. To get an error otherwise, call `require_ok_to_stop()`.
 
         NotFoundError for an unknown id.
 
@@ -1053,6 +1068,13 @@ class Client(MutableMapping[bytes, bytes]):
             >>> verdict = db.ok_to_stop(db.status().node)
             >>> bool(verdict), verdict.problems[0]
             (False, 'the metadata group would have no quorum')
+        """
+    def require_ok_to_stop(self, node: str, *, timeout: Duration | None = None) -> None:
+        """Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+        quorum without it, and no two members depend on it as their only relay.
+
+        UnavailableError, with the reasons in its message, if it must not be stopped; NotFoundError for an unknown
+        id.
         """
     def upgrade_status(self, *, timeout: Duration | None = None) -> UpgradeStatus:
         """Returns the cluster's feature level, and the highest level that each member supports. For administrators

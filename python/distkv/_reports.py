@@ -313,6 +313,24 @@ class AccessList:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class HealthReport:
+    """The result of a health check."""
+
+    problems: tuple[str, ...]
+    """What is wrong, one sentence each. Empty if the cluster is healthy."""
+    warnings: tuple[str, ...]
+    """What needs attention but does not make the cluster unhealthy, each with its remedy."""
+    clock_skew_ms: int | None
+    """The largest difference between the wall clocks of two reachable members; `None` from an older node."""
+    backup_age_ms: int | None
+    """The age of the last complete backup; `None` if none is recorded, which needs feature level 10."""
+
+    def __bool__(self) -> bool:
+        """Whether the check passed."""
+        return not self.problems
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MemberLevel:
     """One member in an `UpgradeStatus`."""
 

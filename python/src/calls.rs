@@ -437,7 +437,7 @@ impl Client {
     }
 
     /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-    /// member answers and every replica is up to date.
+    /// member answers and every replica is up to date. To get an error otherwise, call `require_healthy()`.
     ///
     /// The result is a `Verdict`: it is true if the check passed, and has the list as `problems`.
     ///
@@ -455,8 +455,46 @@ impl Client {
         })
     }
 
+    /// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do
+    /// not count.
+    ///
+    /// UnavailableError, with the problems in its message, if it is not.
+    #[pyo3(signature = (*, timeout=None))]
+    fn require_healthy<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.require_healthy(options);
+            self.call(py, start, |py, ()| Ok(py.None()))
+        })
+    }
+
+    /// Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+    /// certificate. The cluster is healthy only if there are no problems.
+    ///
+    ///     >>> db.health_report().warnings[0].endswith("run at least three nodes")
+    ///     True
+    #[pyo3(signature = (*, timeout=None))]
+    fn health_report<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.health_report(options);
+            self.call(py, start, |py, result| {
+                object(py, convert::record(py, "HealthReport", &result)?)
+            })
+        })
+    }
+
     /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-    /// stopped: every partition and the metadata group keep a quorum without it.
+    /// stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it
+    /// as their only relay. To get an error otherwise, call `require_ok_to_stop()`.
     ///
     /// NotFoundError for an unknown id.
     ///
@@ -477,6 +515,26 @@ impl Client {
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.ok_to_stop(node, options);
             self.call(py, start, convert::verdict)
+        })
+    }
+
+    /// Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+    /// quorum without it, and no two members depend on it as their only relay.
+    ///
+    /// UnavailableError, with the reasons in its message, if it must not be stopped; NotFoundError for an unknown
+    /// id.
+    #[pyo3(signature = (node, *, timeout=None))]
+    fn require_ok_to_stop<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = named::node)] node: &str,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let node = raise(py, node.parse())?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.require_ok_to_stop(node, options);
+            self.call(py, start, |py, ()| Ok(py.None()))
         })
     }
 

@@ -955,8 +955,8 @@ pub extern "C" fn distkv_client_tune_async(
 }
 
 /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every member
-/// answers and every replica is up to date. A successful call only means that the check ran. It passed if the
-/// JSON is "[]". Since API version 9.
+/// answers and every replica is up to date. To get an error otherwise, call distkv_client_health. A successful
+/// call only means that the check ran. It passed if the JSON is "[]". Since API version 9.
 ///
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
 /// @param json Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
@@ -997,8 +997,87 @@ pub extern "C" fn distkv_client_health_json_async(
     distkv_future::begin(start, convert::json)
 }
 
+/// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do not
+/// count.
+///
+/// DISTKV_UNAVAILABLE, with the problems in its message, if it is not. Since API version 13.
+///
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_health(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.require_healthy(options))
+    };
+    guard::call(|| guard::wait(start))
+}
+
+/// Asynchronous form of distkv_client_health, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_health_async(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.require_healthy(options))
+    };
+    distkv_future::begin(start, Ok)
+}
+
+/// Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+/// certificate. The cluster is healthy only if there are no problems. Since API version 13.
+///
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, {"problems", "warnings", "clock_skew_ms", "backup_age_ms"} (later
+/// versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_health_report_json(
+    client: *const distkv_client,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.health_report(options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_health_report_json, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_health_report_json_async(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.health_report(options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
 /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-/// stopped: every partition and the metadata group keep a quorum without it.
+/// stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it as
+/// their only relay. To get an error otherwise, call distkv_client_ok_to_stop.
 ///
 /// DISTKV_NOT_FOUND for an unknown id. A successful call only means that the check ran. It passed if the JSON is
 /// "[]". Since API version 9.
@@ -1045,6 +1124,48 @@ pub extern "C" fn distkv_client_ok_to_stop_json_async(
         Ok(client.ok_to_stop(node, options))
     };
     distkv_future::begin(start, convert::json)
+}
+
+/// Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+/// quorum without it, and no two members depend on it as their only relay.
+///
+/// DISTKV_UNAVAILABLE, with the reasons in its message, if it must not be stopped; DISTKV_NOT_FOUND for an
+/// unknown id. Since API version 13.
+///
+/// @param node The id of the member, 16 hexadecimal digits, NUL-terminated. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_ok_to_stop(
+    client: *const distkv_client,
+    node: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let node = bytes::text(node, "node")?.parse()?;
+        let options = distkv_options::for_call(options);
+        Ok(client.require_ok_to_stop(node, options))
+    };
+    guard::call(|| guard::wait(start))
+}
+
+/// Asynchronous form of distkv_client_ok_to_stop, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_ok_to_stop_async(
+    client: *const distkv_client,
+    node: *const c_char,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let node = bytes::text(node, "node")?.parse()?;
+        let options = distkv_options::for_call(options);
+        Ok(client.require_ok_to_stop(node, options))
+    };
+    distkv_future::begin(start, Ok)
 }
 
 /// Returns the cluster's feature level, and the highest level that each member supports. For administrators only.

@@ -340,6 +340,34 @@ impl ClientHandle {
         call(cancel, start).await.map(Export::export)
     }
 
+    /// Implements `requireHealthy` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn require_healthy(
+        &self,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<(), CallError> {
+        let start = || {
+            let options = options.options()?;
+            Ok(self.client.require_healthy(options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `healthReport` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn health_report(
+        &self,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<HealthReport, CallError> {
+        let start = || {
+            let options = options.options()?;
+            Ok(self.client.health_report(options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
     /// Implements `okToStop` of `Client`.
     #[uniffi::method(default(cancel = None))]
     pub async fn ok_to_stop(
@@ -352,6 +380,22 @@ impl ClientHandle {
             let node = node.parse()?;
             let options = options.options()?;
             Ok(self.client.ok_to_stop(node, options))
+        };
+        call(cancel, start).await.map(Export::export)
+    }
+
+    /// Implements `requireOkToStop` of `Client`.
+    #[uniffi::method(default(cancel = None))]
+    pub async fn require_ok_to_stop(
+        &self,
+        node: String,
+        options: CallOptions,
+        cancel: Option<Arc<Cancel>>,
+    ) -> Result<(), CallError> {
+        let start = || {
+            let node = node.parse()?;
+            let options = options.options()?;
+            Ok(self.client.require_ok_to_stop(node, options))
         };
         call(cancel, start).await.map(Export::export)
     }
@@ -1122,6 +1166,30 @@ pub struct AccessList {
 impl Export<AccessList> for api::AccessList {
     fn export(self) -> AccessList {
         AccessList { users: self.users.export(), roles: self.roles.export() }
+    }
+}
+
+/// The result of a health check.
+#[derive(Clone, Debug, uniffi::Record)]
+pub struct HealthReport {
+    /// What is wrong, one sentence each. Empty if the cluster is healthy.
+    pub problems: Vec<String>,
+    /// What needs attention but does not make the cluster unhealthy, each with its remedy.
+    pub warnings: Vec<String>,
+    /// The largest difference between the wall clocks of two reachable members; `null` from an older node.
+    pub clock_skew_ms: Option<i64>,
+    /// The age of the last complete backup; `null` if none is recorded, which needs feature level 10.
+    pub backup_age_ms: Option<i64>,
+}
+
+impl Export<HealthReport> for api::HealthReport {
+    fn export(self) -> HealthReport {
+        HealthReport {
+            problems: self.problems.export(),
+            warnings: self.warnings.export(),
+            clock_skew_ms: self.clock_skew_ms.export(),
+            backup_age_ms: self.backup_age_ms.export(),
+        }
     }
 }
 

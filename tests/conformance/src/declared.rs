@@ -29,7 +29,10 @@ pub const NAMES: &[&str] = &[
     "transfer",
     "tune",
     "health",
+    "require_healthy",
+    "health_report",
     "ok_to_stop",
+    "require_ok_to_stop",
     "upgrade_status",
     "finalize_upgrade",
     "scaling",
@@ -154,7 +157,17 @@ pub enum Declared {
     Health {
         timeout_ms: Option<u64>,
     },
+    RequireHealthy {
+        timeout_ms: Option<u64>,
+    },
+    HealthReport {
+        timeout_ms: Option<u64>,
+    },
     OkToStop {
+        node: String,
+        timeout_ms: Option<u64>,
+    },
+    RequireOkToStop {
         node: String,
         timeout_ms: Option<u64>,
     },
@@ -355,10 +368,23 @@ impl Declared {
                 let options = within(timeout_ms);
                 Call::of(client.health(options), call::value)
             }
+            Declared::RequireHealthy { timeout_ms } => {
+                let options = within(timeout_ms);
+                Call::of(client.require_healthy(options), call::value)
+            }
+            Declared::HealthReport { timeout_ms } => {
+                let options = within(timeout_ms);
+                Call::of(client.health_report(options), call::value)
+            }
             Declared::OkToStop { node, timeout_ms } => {
                 let node = node.parse()?;
                 let options = within(timeout_ms);
                 Call::of(client.ok_to_stop(node, options), call::value)
+            }
+            Declared::RequireOkToStop { node, timeout_ms } => {
+                let node = node.parse()?;
+                let options = within(timeout_ms);
+                Call::of(client.require_ok_to_stop(node, options), call::value)
             }
             Declared::UpgradeStatus { timeout_ms } => {
                 let options = within(timeout_ms);

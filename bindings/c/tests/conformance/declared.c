@@ -250,6 +250,26 @@ static void call_health(struct call *call)
     }
 }
 
+static void call_require_healthy(struct call *call)
+{
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_health_async(call->client, call->options), take_nothing);
+    } else if (ready(call)) {
+        call->error = distkv_client_health(call->client, call->options);
+    }
+}
+
+static void call_health_report(struct call *call)
+{
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_health_report_json_async(call->client, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_health_report_json(call->client, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
 static void call_ok_to_stop(struct call *call)
 {
     const char *node = text(call, "node");
@@ -259,6 +279,16 @@ static void call_ok_to_stop(struct call *call)
         distkv_bytes *result;
         call->error = distkv_client_ok_to_stop_json(call->client, node, call->options, &result);
         keep_json(call, result);
+    }
+}
+
+static void call_require_ok_to_stop(struct call *call)
+{
+    const char *node = text(call, "node");
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_ok_to_stop_async(call->client, node, call->options), take_nothing);
+    } else if (ready(call)) {
+        call->error = distkv_client_ok_to_stop(call->client, node, call->options);
     }
 }
 
@@ -469,7 +499,10 @@ const struct verb declared_verbs[] = {
     {"transfer", CLIENT, call_transfer, true},
     {"tune", CLIENT, call_tune, true},
     {"health", CLIENT, call_health, true},
+    {"require_healthy", CLIENT, call_require_healthy, true},
+    {"health_report", CLIENT, call_health_report, true},
     {"ok_to_stop", CLIENT, call_ok_to_stop, true},
+    {"require_ok_to_stop", CLIENT, call_require_ok_to_stop, true},
     {"upgrade_status", CLIENT, call_upgrade_status, true},
     {"finalize_upgrade", CLIENT, call_finalize_upgrade, true},
     {"scaling", CLIENT, call_scaling, true},

@@ -430,11 +430,30 @@ private:
                    [&] { return db.health_json_async(options); }, report);
             return true;
         }
+        if (verb_ == "require_healthy") {
+            const auto options = with_.timeout();
+            either([&] { return db.health(options); },
+                   [&] { return db.health_async(options); }, nothing);
+            return true;
+        }
+        if (verb_ == "health_report") {
+            const auto options = with_.timeout();
+            either([&] { return db.health_report_json(options); },
+                   [&] { return db.health_report_json_async(options); }, report);
+            return true;
+        }
         if (verb_ == "ok_to_stop") {
             const auto node = with_.argument<std::string>("node");
             const auto options = with_.timeout();
             either([&] { return db.ok_to_stop_json(node, options); },
                    [&] { return db.ok_to_stop_json_async(node, options); }, report);
+            return true;
+        }
+        if (verb_ == "require_ok_to_stop") {
+            const auto node = with_.argument<std::string>("node");
+            const auto options = with_.timeout();
+            either([&] { return db.ok_to_stop(node, options); },
+                   [&] { return db.ok_to_stop_async(node, options); }, nothing);
             return true;
         }
         if (verb_ == "upgrade_status") {

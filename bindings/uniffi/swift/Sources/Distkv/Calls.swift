@@ -306,7 +306,7 @@ extension Client {
     }
 
     /// Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-    /// member answers and every replica is up to date.
+    /// member answers and every replica is up to date. To get an error otherwise, call `requireHealthy`.
     public func health(timeout: Duration? = nil) async throws -> [String] {
         let options = CallOptions(changing: timeout)
         let result = try await call {
@@ -315,8 +315,30 @@ extension Client {
         return result
     }
 
+    /// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do
+    /// not count.
+    ///
+    /// `unavailable`, with the problems in its message, if it is not.
+    public func requireHealthy(timeout: Duration? = nil) async throws {
+        let options = CallOptions(changing: timeout)
+        try await call {
+            try await self.handle.requireHealthy(options: options, cancel: $0)
+        }
+    }
+
+    /// Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+    /// certificate. The cluster is healthy only if there are no problems.
+    public func healthReport(timeout: Duration? = nil) async throws -> HealthReport {
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.healthReport(options: options, cancel: $0)
+        }
+        return HealthReport(result)
+    }
+
     /// Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-    /// stopped: every partition and the metadata group keep a quorum without it.
+    /// stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it
+    /// as their only relay. To get an error otherwise, call `requireOkToStop`.
     ///
     /// `notFound` for an unknown id.
     public func okToStop(_ node: String, timeout: Duration? = nil) async throws -> [String] {
@@ -325,6 +347,17 @@ extension Client {
             try await self.handle.okToStop(node: node, options: options, cancel: $0)
         }
         return result
+    }
+
+    /// Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+    /// quorum without it, and no two members depend on it as their only relay.
+    ///
+    /// `unavailable`, with the reasons in its message, if it must not be stopped; `notFound` for an unknown id.
+    public func requireOkToStop(_ node: String, timeout: Duration? = nil) async throws {
+        let options = CallOptions(changing: timeout)
+        try await call {
+            try await self.handle.requireOkToStop(node: node, options: options, cancel: $0)
+        }
     }
 
     /// Returns the cluster's feature level, and the highest level that each member supports. For administrators
@@ -876,6 +909,25 @@ public struct ScalingPlan: Sendable, Hashable {
     init(_ record: DistkvFFI.ScalingPlan) {
         plan = Plan(record.plan)
         splits = record.splits.map { PlannedSplit($0) }
+    }
+}
+
+/// The result of a health check.
+public struct HealthReport: Sendable, Hashable {
+    /// What is wrong, one sentence each. Empty if the cluster is healthy.
+    public let problems: [String]
+    /// What needs attention but does not make the cluster unhealthy, each with its remedy.
+    public let warnings: [String]
+    /// The largest difference between the wall clocks of two reachable members; `nil` from an older node.
+    public let clockSkewMs: Int?
+    /// The age of the last complete backup; `nil` if none is recorded, which needs feature level 10.
+    public let backupAgeMs: Int?
+
+    init(_ record: DistkvFFI.HealthReport) {
+        problems = record.problems
+        warnings = record.warnings
+        clockSkewMs = record.clockSkewMs.map { Int($0) }
+        backupAgeMs = record.backupAgeMs.map { Int($0) }
     }
 }
 

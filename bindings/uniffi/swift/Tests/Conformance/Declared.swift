@@ -285,6 +285,30 @@ extension Client {
                 let result: Any = try await self.health(timeout: timeout)
                 return .result(result)
             }
+        case "require_healthy":
+            let timeout = try given.time("timeout_ms")
+            if count == 0 {
+                return {
+                    let result: Any = try await self.requireHealthy()
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.requireHealthy(timeout: timeout)
+                return .result(result)
+            }
+        case "health_report":
+            let timeout = try given.time("timeout_ms")
+            if count == 0 {
+                return {
+                    let result: Any = try await self.healthReport()
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.healthReport(timeout: timeout)
+                return .result(result)
+            }
         case "ok_to_stop":
             let node = try given.need("node", given.text("node"))
             let timeout = try given.time("timeout_ms")
@@ -296,6 +320,19 @@ extension Client {
             }
             return {
                 let result: Any = try await self.okToStop(node, timeout: timeout)
+                return .result(result)
+            }
+        case "require_ok_to_stop":
+            let node = try given.need("node", given.text("node"))
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.requireOkToStop(node)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.requireOkToStop(node, timeout: timeout)
                 return .result(result)
             }
         case "upgrade_status":

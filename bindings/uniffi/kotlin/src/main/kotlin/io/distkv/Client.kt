@@ -567,20 +567,50 @@ public class Client internal constructor(
 
     /**
      * Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-     * member answers and every replica is up to date.
+     * member answers and every replica is up to date. To get an error otherwise, call `requireHealthy`.
      */
     public suspend fun health(timeout: Duration? = null): List<String> = awaited {
         handle.health(changing(timeout))
     }
 
     /**
+     * Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do
+     * not count.
+     *
+     * [DistkvException.Unavailable], with the problems in its message, if it is not.
+     */
+    public suspend fun requireHealthy(timeout: Duration? = null): Unit = awaited {
+        handle.requireHealthy(changing(timeout))
+    }
+
+    /**
+     * Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+     * certificate. The cluster is healthy only if there are no problems.
+     */
+    public suspend fun healthReport(timeout: Duration? = null): HealthReport = awaited {
+        handle.healthReport(changing(timeout))
+    }
+
+    /**
      * Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-     * stopped: every partition and the metadata group keep a quorum without it.
+     * stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it
+     * as their only relay. To get an error otherwise, call `requireOkToStop`.
      *
      * [DistkvException.NotFound] for an unknown id.
      */
     public suspend fun okToStop(node: String, timeout: Duration? = null): List<String> = awaited {
         handle.okToStop(node, changing(timeout))
+    }
+
+    /**
+     * Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+     * quorum without it, and no two members depend on it as their only relay.
+     *
+     * [DistkvException.Unavailable], with the reasons in its message, if it must not be stopped;
+     * [DistkvException.NotFound] for an unknown id.
+     */
+    public suspend fun requireOkToStop(node: String, timeout: Duration? = null): Unit = awaited {
+        handle.requireOkToStop(node, changing(timeout))
     }
 
     /**

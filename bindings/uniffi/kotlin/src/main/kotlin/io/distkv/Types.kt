@@ -238,6 +238,18 @@ public typealias UserInfo = io.distkv.ffi.UserInfo
 public typealias AccessList = io.distkv.ffi.AccessList
 
 /**
+ * The result of a health check.
+ *
+ * - `problems: List<String>`: What is wrong, one sentence each. Empty if the cluster is healthy.
+ * - `warnings: List<String>`: What needs attention but does not make the cluster unhealthy, each with its remedy.
+ * - `clockSkewMs: Long?`: The largest difference between the wall clocks of two reachable members; `null` from an
+ * older node.
+ * - `backupAgeMs: Long?`: The age of the last complete backup; `null` if none is recorded, which needs feature
+ * level 10.
+ */
+public typealias HealthReport = io.distkv.ffi.HealthReport
+
+/**
  * One member in an `UpgradeStatus`.
  *
  * - `id: String`: The member's id.

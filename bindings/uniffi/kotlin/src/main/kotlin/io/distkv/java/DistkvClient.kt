@@ -1632,7 +1632,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
 
     /**
      * Returns the cluster's problems, one sentence each. The list is empty if the cluster is healthy: every
-     * member answers and every replica is up to date.
+     * member answers and every replica is up to date. To get an error otherwise, call `requireHealthy`.
      */
     @JvmOverloads
     public fun health(timeout: Duration? = null): List<String> = blocking {
@@ -1646,8 +1646,42 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     }
 
     /**
+     * Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do
+     * not count.
+     *
+     * [DistkvException.Unavailable], with the problems in its message, if it is not.
+     */
+    @JvmOverloads
+    public fun requireHealthy(timeout: Duration? = null): Unit = blocking {
+        client.requireHealthy(timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [requireHealthy] as a future. */
+    @JvmOverloads
+    public fun requireHealthyAsync(timeout: Duration? = null): CompletableFuture<Void?> = future {
+        client.requireHealthy(timeout = timeout?.toKotlinDuration())
+        null
+    }
+
+    /**
+     * Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring
+     * certificate. The cluster is healthy only if there are no problems.
+     */
+    @JvmOverloads
+    public fun healthReport(timeout: Duration? = null): io.distkv.HealthReport = blocking {
+        client.healthReport(timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [healthReport] as a future. */
+    @JvmOverloads
+    public fun healthReportAsync(timeout: Duration? = null): CompletableFuture<io.distkv.HealthReport> = future {
+        client.healthReport(timeout = timeout?.toKotlinDuration())
+    }
+
+    /**
      * Returns the reasons why the member with this id must not be stopped now. The list is empty if it may be
-     * stopped: every partition and the metadata group keep a quorum without it.
+     * stopped: every partition and the metadata group keep a quorum without it, and no two members depend on it
+     * as their only relay. To get an error otherwise, call `requireOkToStop`.
      *
      * [DistkvException.NotFound] for an unknown id.
      */
@@ -1660,6 +1694,25 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     @JvmOverloads
     public fun okToStopAsync(node: String, timeout: Duration? = null): CompletableFuture<List<String>> = future {
         client.okToStop(node = node, timeout = timeout?.toKotlinDuration())
+    }
+
+    /**
+     * Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a
+     * quorum without it, and no two members depend on it as their only relay.
+     *
+     * [DistkvException.Unavailable], with the reasons in its message, if it must not be stopped;
+     * [DistkvException.NotFound] for an unknown id.
+     */
+    @JvmOverloads
+    public fun requireOkToStop(node: String, timeout: Duration? = null): Unit = blocking {
+        client.requireOkToStop(node = node, timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [requireOkToStop] as a future. */
+    @JvmOverloads
+    public fun requireOkToStopAsync(node: String, timeout: Duration? = null): CompletableFuture<Void?> = future {
+        client.requireOkToStop(node = node, timeout = timeout?.toKotlinDuration())
+        null
     }
 
     /**
