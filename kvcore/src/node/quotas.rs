@@ -1,6 +1,6 @@
 //! Enforces the quotas at the node that a client contacts. ADR 0029 gives their bounds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +11,14 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::metadata::Quotas;
 use crate::rpc::message::{Execute, PrefixSize};
 use crate::rpc::operation::{Effect, each_effect};
+use crate::types::expiry::LOCKS;
 use crate::types::rate_limit::RateLimiter;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Kind, Layout, PartitionId, Result};
 
 /// How much unused time a user may save up.
 const BURST: Duration = Duration::from_secs(1);
+/// How long the size in a partition counts after its last report. This covers a change of leaders.
+const REMEMBERED: Duration = Duration::from_secs(30);
 
 /// What this node knows of the use of the quotas.
 #[derive(Default)]
@@ -23,6 +26,8 @@ pub(super) struct QuotaUsage {
     rates: Mutex<BTreeMap<Arc<str>, RateLimiter<Instant>>>,
     /// The sizes in the partitions that this node leads.
     pub(super) own_sizes: Mutex<Vec<PrefixSize>>,
+    /// The size in each partition and when it was last reported, by the hash of the prefix.
+    parts: Mutex<BTreeMap<(u64, PartitionId), (u64, Instant)>>,
     /// The sizes in the whole cluster, by the hash of the prefix.
     sizes: RwLock<BTreeMap<u64, u64>>,
 }
@@ -39,9 +44,11 @@ impl QuotaUsage {
         execute: &Execute,
     ) -> Result<()> {
         for (prefix, limit) in &quotas.sizes {
-            let mut stores = false;
+            // Only a quota for locks refuses them, because whoever frees space may need one first.
+            let (mut stores, for_locks) = (false, prefix.starts_with(LOCKS));
             each_effect(execute, &mut |key, effect| {
-                stores |= effect == Effect::Store && key.starts_with(prefix)
+                let adds = effect == Effect::Store || effect == Effect::Lock && for_locks;
+                stores |= adds && key.starts_with(prefix);
             });
             if stores && self.is_exceeded(prefix, *limit) {
                 let message = "the prefix has reached its size quota; delete keys, or raise it with `distkv quota size`";
@@ -88,13 +95,40 @@ impl QuotaUsage {
         self.size(prefix).unwrap_or(0) >= limit
     }
 
-    /// Sums this node's sizes and those of the other members.
-    pub(super) fn update_sizes(&self, others: Vec<PrefixSize>) {
+    /// Stops reporting other partitions than these. A stalled disk can hold up the next measurement for any time.
+    pub(super) fn keep_own_sizes(&self, led: &BTreeSet<PartitionId>) {
+        self.own_sizes.lock().retain_mut(|size| {
+            *size = from_parts(size.prefix, parts_of(size).filter(|it| led.contains(&it.0)));
+            !size.partitions.is_empty()
+        });
+    }
+
+    /// Sums this node's sizes and those of the other members. Each partition counts once, although two nodes or none
+    /// report it for a while after its leader has changed.
+    pub(super) fn update_sizes(&self, quotas: &Quotas, layout: &Layout, others: Vec<PrefixSize>) {
         let mut sums = BTreeMap::<u64, u64>::new();
+        let mut add = |prefix, bytes| {
+            let sum = sums.entry(prefix).or_default();
+            *sum = sum.saturating_add(bytes);
+        };
+        let (now, mut parts, mut reported) = (Instant::now(), self.parts.lock(), BTreeMap::new());
         for size in others.iter().chain(self.own_sizes.lock().iter()) {
-            let sum = sums.entry(size.prefix).or_default();
-            *sum = sum.saturating_add(size.bytes);
+            if size.partitions.is_empty() {
+                // An older version reports only its total, which may include any partition that is remembered.
+                add(size.prefix, size.bytes);
+                parts.clear();
+            }
+            for (partition, bytes) in parts_of(size) {
+                let least: &mut u64 = reported.entry((size.prefix, partition)).or_insert(bytes);
+                *least = bytes.min(*least);
+            }
         }
+        parts.extend(reported.into_iter().map(|(key, bytes)| (key, (bytes, now))));
+        let limited = BTreeSet::from_iter(quotas.sizes.keys().map(|prefix| xxh3_64(prefix)));
+        parts.retain(|(prefix, partition), (_, at)| {
+            limited.contains(prefix) && layout.is_leaf(*partition) && now - *at < REMEMBERED
+        });
+        parts.iter().for_each(|((prefix, _), (bytes, _))| add(*prefix, *bytes));
         *self.sizes.write() = sums;
     }
 
@@ -107,16 +141,42 @@ impl QuotaUsage {
     }
 }
 
-/// The size of a prefix as nodes exchange it.
-pub(super) fn prefix_size(prefix: &[u8], bytes: u64) -> PrefixSize {
-    PrefixSize { prefix: xxh3_64(prefix), bytes }
+/// The size of a prefix as nodes exchange it, from its bytes in each partition.
+pub(super) fn prefix_size(
+    prefix: &[u8],
+    parts: impl IntoIterator<Item = (PartitionId, u64)>,
+) -> PrefixSize {
+    from_parts(xxh3_64(prefix), parts)
+}
+
+fn from_parts(prefix: u64, parts: impl IntoIterator<Item = (PartitionId, u64)>) -> PrefixSize {
+    let mut size = PrefixSize { prefix, ..PrefixSize::default() };
+    for (partition, bytes) in parts {
+        size.bytes = size.bytes.saturating_add(bytes);
+        size.partitions.push(partition.0.into());
+        size.partition_bytes.push(bytes);
+    }
+    size
+}
+
+fn parts_of(size: &PrefixSize) -> impl Iterator<Item = (PartitionId, u64)> {
+    let partitions = size.partitions.iter().map(|partition| PartitionId(*partition as u16));
+    partitions.zip(size.partition_bytes.iter().copied())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::rpc::message::execute::Operation;
-    use crate::rpc::message::{Batch, Change};
+    use crate::rpc::message::{
+        Acquire, Batch, Change, Commit, CommitCheck, KeyCheck, commit_check, coordinate::Step,
+    };
+    use crate::types::queue::JobId;
+
+    fn report(parts: &[(u16, u64)]) -> PrefixSize {
+        let parts = parts.iter().map(|(partition, bytes)| (PartitionId(*partition), *bytes));
+        prefix_size(b"a/", parts)
+    }
 
     fn batch(changes: &[(&'static str, bool)]) -> Execute {
         let changes = changes
@@ -146,14 +206,89 @@ mod tests {
     fn a_full_prefix_refuses_only_values_under_it() {
         let usage = QuotaUsage::default();
         let quotas = Quotas { sizes: [(b"a/".into(), 100)].into(), ..Quotas::default() };
-        *usage.own_sizes.lock() = vec![prefix_size(b"a/", 60)];
+        *usage.own_sizes.lock() = vec![report(&[(0, 60)])];
         for (others, full) in [(39, false), (40, true), (0, false)] {
-            usage.update_sizes(vec![prefix_size(b"a/", others)]);
+            usage.update_sizes(&quotas, &Layout::new(2), vec![report(&[(1, others)])]);
             assert_eq!(
                 usage.admit(&quotas, None, &batch(&[("b", true), ("a/1", true)])).is_err(),
                 full
             );
             usage.admit(&quotas, None, &batch(&[("b", true), ("a/1", false)])).unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_partition_counts_once_while_leaders_change() {
+        let (usage, mut layout) = (QuotaUsage::default(), Layout::new(2));
+        let quotas = Quotas { sizes: [(b"a/".into(), 100)].into(), ..Quotas::default() };
+        let sum = |layout: &Layout, reports: &[&[(u16, u64)]]| {
+            usage.update_sizes(&quotas, layout, reports.iter().map(|it| report(it)).collect());
+            usage.size(b"a/").unwrap()
+        };
+        assert_eq!(sum(&layout, &[&[(0, 50)], &[(1, 30)]]), 80);
+        assert_eq!(sum(&layout, &[&[(0, 50), (1, 30)], &[(1, 30)]]), 80, "two report it");
+        assert_eq!(sum(&layout, &[&[(0, 50)]]), 80, "nobody reports it");
+        tokio::time::advance(REMEMBERED).await;
+        assert_eq!(sum(&layout, &[&[(0, 50)]]), 50, "its keys may have been deleted by now");
+
+        let [left, right] = layout.children(PartitionId(0));
+        layout.add(left);
+        assert_eq!(sum(&layout, &[&[(0, 50)], &[(left.0, 20), (right.0, 30)]]), 50, "it has split");
+
+        let older = PrefixSize { prefix: xxh3_64(b"a/"), bytes: 30, ..PrefixSize::default() };
+        usage.update_sizes(&quotas, &layout, vec![report(&[(left.0, 20)]), older]);
+        assert_eq!(usage.size(b"a/"), Some(50), "an older version has taken one over");
+    }
+
+    #[test]
+    fn a_node_reports_only_what_it_still_leads() {
+        let usage = QuotaUsage::default();
+        *usage.own_sizes.lock() = vec![report(&[(0, 50), (1, 30)])];
+        usage.keep_own_sizes(&[PartitionId(1)].into());
+        assert_eq!(*usage.own_sizes.lock(), [report(&[(1, 30)])]);
+        usage.keep_own_sizes(&BTreeSet::new());
+        assert!(usage.own_sizes.lock().is_empty());
+    }
+
+    #[test]
+    fn only_a_lock_without_a_value_is_spared_and_not_by_a_quota_for_locks() {
+        for (prefix, key, value, admitted) in [
+            ("", "_locks/a", "", true),
+            ("", "_locks/a", "holder", false),
+            ("_locks/", "_locks/a", "", false),
+            ("", "_elections/a", "", false),
+            ("", "a", "", false),
+        ] {
+            let quotas = Quotas { sizes: [(prefix.into(), 0)].into(), ..Quotas::default() };
+            let acquire = Acquire { key: key.into(), value: value.into(), ..Acquire::default() };
+            let operation = Some(crate::rpc::convert::coordinate(Step::Acquire(acquire)));
+            let execute = Execute { operation, ..Execute::default() };
+            let result = QuotaUsage::default().admit(&quotas, None, &execute);
+            assert_eq!(result.is_ok(), admitted, "{prefix} {key} {value}");
+        }
+    }
+
+    #[test]
+    fn a_full_prefix_takes_only_a_new_state_of_an_existing_job() {
+        let usage = QuotaUsage::default();
+        let quotas = Quotas { sizes: [(b"_".into(), 0)].into(), ..Quotas::default() };
+        let admits = |operation| {
+            let execute = Execute { operation: Some(operation), ..Execute::default() };
+            usage.admit(&quotas, None, &execute).is_ok()
+        };
+        let [job, other] = [1, 2].map(|id| JobId::new(id, 0, 0).state_key(b"_queues/mail/"));
+        for (checked, revision, value, admitted) in [
+            (&job, 7, "11", true),
+            (&job, 7, "not a state", false),
+            (&job, 0, "11", false),
+            (&other, 7, "11", false),
+        ] {
+            let check = commit_check::Check::Key(KeyCheck { key: checked.clone(), revision });
+            let writes = vec![Change { key: job.clone(), value: Some(value.into()) }];
+            assert!(!admits(Operation::Batch(Batch { partition: 0, changes: writes.clone() })));
+            let checks = vec![CommitCheck { check: Some(check) }];
+            let commit = Commit { checks, writes, ..Commit::default() };
+            assert_eq!(admits(Operation::Commit(commit)), admitted, "{revision} {value}");
         }
     }
 }

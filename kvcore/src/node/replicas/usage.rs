@@ -11,6 +11,7 @@ use crate::node::context::ClusterView;
 use crate::node::host::Host;
 use crate::node::quotas::{QuotaUsage, prefix_size};
 use crate::partition::{Breakdown, Replica, UsageQuery};
+use crate::rpc::message::PrefixSize;
 use crate::types::Result;
 
 /// What one measurement may read on a node, and at least in each partition. A key counts for 256 bytes more than it has.
@@ -38,22 +39,63 @@ pub(crate) async fn measure(
     prefix: Bytes,
     separator: Option<u8>,
 ) -> Result<Breakdown> {
+    let query = query(cluster, replicas.len(), prefix, separator);
+    let mut breakdown = Breakdown::default();
+    for replica in replicas {
+        breakdown = add(host, replica, &query, breakdown).await?;
+    }
+    Ok(breakdown)
+}
+
+/// Measures a prefix in each of these replicas, except those that cannot be read. `None` if there is none.
+async fn measure_quota(
+    cluster: &ClusterView,
+    host: &Host,
+    replicas: &[Arc<Replica>],
+    prefix: &[u8],
+) -> Option<PrefixSize> {
+    let query = query(cluster, replicas.len(), Bytes::copy_from_slice(prefix), None);
+    let mut parts = Vec::new();
+    for replica in replicas {
+        let partition = replica.partition();
+        match add(host, replica, &query, Breakdown::default()).await {
+            Ok(breakdown) => parts.push((partition, breakdown.total().bytes)),
+            Err(error) => {
+                tracing::debug!(%partition, %error, "cannot measure a prefix that has a quota")
+            }
+        }
+    }
+    // A report without partitions would be taken for that of an older version.
+    (!parts.is_empty()).then(|| prefix_size(prefix, parts))
+}
+
+/// The query for each of so many replicas, which share the node's budget.
+fn query(
+    cluster: &ClusterView,
+    replicas: usize,
+    prefix: Bytes,
+    separator: Option<u8>,
+) -> Arc<UsageQuery> {
     let budget = match separator {
         // In memory an estimate costs as much as reading everything, which the memory limit bounds.
         _ if !cluster.state().config.durable => u64::MAX,
         Some(_) => REQUEST_BUDGET,
         None => QUOTA_BUDGET,
     };
-    let budget = (budget / replicas.len().max(1) as u64).max(LEAST_BUDGET);
-    let query =
-        Arc::new(UsageQuery { prefix, separator, budget, flush: separator.map(|_| Once::new()) });
-    let mut breakdown = Breakdown::default();
-    for replica in replicas {
-        let (replica, query) = (replica.clone(), query.clone());
-        let measure = move || replica.measure_usage(&query, &mut breakdown).map(|()| breakdown);
-        breakdown = host.reads.scans.read(measure).await?;
-    }
-    Ok(breakdown)
+    let budget = (budget / replicas.max(1) as u64).max(LEAST_BUDGET);
+    Arc::new(UsageQuery { prefix, separator, budget, flush: separator.map(|_| Once::new()) })
+}
+
+/// Adds a replica's keys to a breakdown.
+async fn add(
+    host: &Host,
+    replica: &Arc<Replica>,
+    query: &Arc<UsageQuery>,
+    mut breakdown: Breakdown,
+) -> Result<Breakdown> {
+    let (replica, query) = (replica.clone(), query.clone());
+    let measure = move || replica.measure_usage(&query, &mut breakdown).map(|()| breakdown);
+    host.reads.scans.read(measure).await
 }
 
 /// Keeps the use of the quotas current. Runs until it is dropped.
@@ -70,10 +112,10 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) 
         };
         if quotas.sizes.is_empty() {
             usage.own_sizes.lock().clear();
-            usage.update_sizes(Vec::new());
+            usage.update_sizes(&quotas, &cluster.state().table.layout, Vec::new());
         }
         let working =
-            futures::future::join(measure_quotas(cluster, host, usage), sum(cluster, usage));
+            futures::future::join(measure_quotas(cluster, host, usage), sum(cluster, host, usage));
         tokio::select! {
             () = changed => usage.reset_changed_rates(&quotas, &cluster.state().quotas),
             (never, _) = working, if !quotas.sizes.is_empty() => match never {},
@@ -85,20 +127,12 @@ async fn measure_quotas(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) 
     loop {
         let (begun, quotas, replicas) =
             (Instant::now(), cluster.state().quotas.clone(), leaders(cluster, host));
-        let all = async {
-            let mut sizes = Vec::new();
-            for prefix in quotas.sizes.keys() {
-                let breakdown =
-                    measure(cluster, host, &replicas, prefix.clone().into(), None).await?;
-                sizes.push(prefix_size(prefix, breakdown.total().bytes));
-            }
-            Result::<_>::Ok(sizes)
-        };
-        match all.await {
-            Ok(sizes) => *usage.own_sizes.lock() = sizes,
-            Err(error) => tracing::debug!(%error, "cannot measure the prefixes that have quotas"),
+        let mut sizes = Vec::new();
+        for prefix in quotas.sizes.keys() {
+            sizes.extend(measure_quota(cluster, host, &replicas, prefix).await);
         }
-        // After a change of leaders, the sum lacks a partition or has it twice until both nodes have measured again.
+        *usage.own_sizes.lock() = sizes;
+        // A change of leaders cuts the pause short.
         let (due, led) = (Instant::now() + PAUSE_FACTOR * begun.elapsed(), partitions(&replicas));
         drop(replicas);
         tokio::time::sleep(PAUSE).await;
@@ -113,11 +147,14 @@ pub(crate) fn partitions(replicas: &[Arc<Replica>]) -> Vec<u16> {
     replicas.iter().map(|replica| replica.partition().0).collect()
 }
 
-async fn sum(cluster: &ClusterView, usage: &QuotaUsage) -> Infallible {
+async fn sum(cluster: &ClusterView, host: &Host, usage: &QuotaUsage) -> Infallible {
     loop {
+        usage.keep_own_sizes(&leaders(cluster, host).iter().map(|it| it.partition()).collect());
         let others =
             cluster.vitals.lock().values().flat_map(|it| it.prefix_sizes.clone()).collect();
-        usage.update_sizes(others);
+        let state = cluster.state();
+        usage.update_sizes(&state.quotas, &state.table.layout, others);
+        drop(state);
         tokio::time::sleep(PERIOD).await;
     }
 }
