@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 
-use super::{convert, message};
+use super::message;
 use crate::types::{Clock, Layout, NodeId, PartitionId};
 
 /// Covers the rounding of the clocks to milliseconds.
@@ -44,20 +44,21 @@ struct Reading {
 
 impl Reading {
     fn new(time_ms: u64, at: Duration, round_trip: Duration) -> Reading {
-        let least = i128::from(time_ms) - i128::from(convert::millis(at));
-        let most = least + i128::from(convert::millis(round_trip));
+        let least = i128::from(time_ms) - i128::from(millis(at));
+        let most = least + i128::from(millis(round_trip));
         Reading { at, least, most, log_times: BTreeMap::new() }
     }
 
     fn with(self, log_times: &[message::LogTime]) -> Reading {
-        let log_times =
-            log_times.iter().map(|it| (convert::partition_id(it.partition), it.time_ms));
+        let log_times = log_times
+            .iter()
+            .filter_map(|it| Some((PartitionId(u16::try_from(it.partition).ok()?), it.time_ms)));
         Reading { log_times: log_times.collect(), ..self }
     }
 
     /// The reported clock at a later time. If the local wall clock agrees with the reading, it is the more precise one.
     fn time_ms(&self, now: Duration, wall_ms: u64) -> u64 {
-        let now_ms = i128::from(convert::millis(now));
+        let now_ms = i128::from(millis(now));
         let possible = self.least - ROUNDING_MS..=self.most + ROUNDING_MS;
         match possible.contains(&(i128::from(wall_ms) - now_ms)) {
             true => wall_ms,
@@ -66,7 +67,7 @@ impl Reading {
     }
 
     fn log_times(&self, now: Duration) -> impl Iterator<Item = (PartitionId, u64)> {
-        let passed = convert::millis(now.saturating_sub(self.at));
+        let passed = millis(now.saturating_sub(self.at));
         self.log_times.iter().map(move |(id, time_ms)| (*id, time_ms.saturating_add(passed)))
     }
 }
@@ -86,7 +87,7 @@ impl ClusterTime {
     pub fn log_time_ms(&self, partition: Option<PartitionId>) -> u64 {
         let (now, wall_ms) = (self.0.clock.monotonic(), self.0.clock.wall_ms());
         let Some(known) = &*self.0.known.read() else { return wall_ms };
-        let passed = convert::millis(now.saturating_sub(known.at));
+        let passed = millis(now.saturating_sub(known.at));
         let ahead = partition.and_then(|partition| known.log_times.get(&partition));
         known.time_ms(now, wall_ms).max(ahead.map_or(0, |time_ms| time_ms.saturating_add(passed)))
     }
@@ -163,6 +164,10 @@ impl ClusterTime {
         }
         *self.0.known.write() = Some(known);
     }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The median of sorted clocks. Of two in the middle, all nodes take the later one, unless it has jumped.

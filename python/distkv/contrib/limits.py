@@ -1,7 +1,7 @@
 """A storage for `limits`, and so for Flask-Limiter and SlowAPI. Importing this module registers `distkv://` URLs.
 
-The times in a window count from the wall clock of its first caller. Later callers do not read their own clocks: the value
-says at what time the key expires, and the store says how long that still takes.
+The times in a window count from the wall clock of its first caller. Later callers do not read their own clocks:
+the value says at what time the key expires, and the store says how long that still takes.
 """
 
 import struct
