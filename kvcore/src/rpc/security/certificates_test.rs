@@ -334,6 +334,7 @@ fn no_state_of_the_list_prevents_replacing_a_ca() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn a_changed_byte_in_a_list_undoes_no_revocation() {
     let ca = Ca::new("ca");
     let (site, list, chain) = (Site::new(&ca), ca.list(1, &[1]), ca.user(1, &[]));
