@@ -66,11 +66,15 @@ impl Dump {
     pub fn run(self) -> Result<ExitCode> {
         let beginning = self.beginning()?;
         let before = beginning.lines;
+        // Starting over empties FILE.part, so that waits for the confirmation.
+        let resumed = self.file().filter(|_| self.resume);
+        let resumed = resumed.map(|file| Part::resume(file, beginning.bytes)).transpose()?;
         let (client, _) = self.target.connect()?;
         self.confirm_replacement(&client)?;
-        let mut sink = match self.file() {
-            Some(file) => Sink::File(Part::resume(file, beginning.bytes)?),
-            None => Sink::lines(self.format),
+        let mut sink = match (resumed, self.file()) {
+            (Some(part), _) => Sink::File(part),
+            (None, Some(file)) => Sink::File(Part::resume(file, 0)?),
+            (None, None) => Sink::lines(self.format),
         };
         let scan = client.scan(self.options(beginning.last))?;
         let (consistency, prefer) = (self.freshness.consistency(), self.freshness.prefer());
