@@ -81,7 +81,7 @@ impl Confirm {
         // A closed stderr must not stop a script.
         drop(writeln!(
             io::stderr(),
-            "warning: this {effect}.{cluster} Pass --yes if that is intended."
+            "warning: this {effect}.{cluster} Proceeding; --yes hides this warning."
         ));
         Ok(())
     }

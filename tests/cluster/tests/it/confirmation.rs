@@ -218,6 +218,7 @@ fn replacing_a_file_is_confirmed() {
     operator.asks("distkv backup b", &["replaces b, the backup of 20"], "cksum b*");
     operator.asks("distkv dump d", &["replaces d (", "an earlier dump"], "cksum d*");
     operator.does_not_ask("distkv backup d", 1);
+    operator.script("distkv load b").assert_refused("InvalidArgument", &["distkv restore"]);
     operator.declines("distkv dump b", &["not a dump"], "cksum b*");
     assert_eq!(operator.warns("distkv dump b", &["not a dump"]), "dumped 2\n");
     assert_eq!(operator.warns("distkv dump d --prefix=typo", &["empty file"]), "dumped 0\n");

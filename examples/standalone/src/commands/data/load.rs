@@ -160,6 +160,9 @@ impl Load {
         if metadata.is_dir() {
             return Err(refused("the input is a directory, not a file"));
         }
+        if metadata.is_file() && kvcore::api::backup_origin(&self.file).is_ok() {
+            return Err(refused("the file is a backup, not a dump; use `distkv restore`"));
+        }
         Ok((Box::new(file), metadata.is_file().then_some(metadata.len())))
     }
 
