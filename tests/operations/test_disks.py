@@ -59,5 +59,6 @@ def test_the_scrub_finds_corrupt_metadata_and_the_node_keeps_serving(site):
 
     wait_until(lambda: site.metric(node, "scrub_errors_total") > 1, "two passes")
     assert site.logged("the scrub found corruption in the metadata")
+    assert any("--rebuild" in warning for warning in site.json("health")["warnings"])
     assert site.cli("get", "a") == "1\n"
     site.cli("backup", site.directory / "last.dkv")

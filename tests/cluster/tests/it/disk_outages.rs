@@ -57,6 +57,7 @@ fn leases_outlast_a_full_disk() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn leases_outlast_a_stalled_disk() {
     let stage = Stage::new();
     let cluster = Cluster::found(vec![stage.seat("stalled").on_power()], &FLAGS);
@@ -66,6 +67,7 @@ fn leases_outlast_a_stalled_disk() {
 }
 
 #[test]
+#[ignore = "long: make test-full"]
 fn compact_succeeds_right_after_deleting_what_has_filled_the_disk() {
     let stage = Stage::new();
     let Some(volume) = volume_of(&stage, "small", 200) else { return };
