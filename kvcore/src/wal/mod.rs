@@ -246,6 +246,13 @@ impl Wal {
         if self.is_full() { Default::default() } else { self.owner.shared.queue.stalled_for() }
     }
 
+    /// Starts a write and a sync unless one is pending, so that [`stalled_for`](Wal::stalled_for) holds for an idle log too.
+    pub fn probe(&self) {
+        if !self.is_full() && self.stalled_for().is_zero() {
+            self.owner.shared.barrier(Box::new(|_| {}));
+        }
+    }
+
     /// How long writes take now: the longer of the current wait and the last sync. Zero after 10 s without a write.
     pub fn latency(&self) -> std::time::Duration {
         self.owner.shared.queue.latency()

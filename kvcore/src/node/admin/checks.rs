@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use serde::Serialize;
+use tokio::time::Instant;
 
 use super::availability::{list, under_replicated};
 use super::links::{self, Links};
@@ -23,6 +24,10 @@ use crate::types::{Error, Kind, NodeId, ReplicaId, Result, level};
 
 /// A check with less time is not forwarded. Each hop halves its time, so it cannot go round in circles.
 const LEAST_FORWARDED: Duration = Duration::from_millis(500);
+
+/// How long a disk may take to complete a sync before a stop, and how often that is checked.
+const SYNC: Duration = Duration::from_millis(1500);
+const SYNC_POLL: Duration = Duration::from_millis(10);
 
 /// Clocks that differ by more get a warning. At 300 s, nodes refuse each other.
 const SKEW_WARNING: Duration = Duration::from_secs(5);
@@ -54,7 +59,7 @@ fn with_warnings(core: &Core, problems: Vec<String>, risks: Vec<String>) -> mess
     let (state, skew, mut warnings) = (cluster.state(), cluster.clock_skew(), Vec::new());
     if skew > SKEW_WARNING {
         warnings.push(format!(
-            "the nodes' clocks differ by {} s; synchronize them before that reaches 300 s",
+            "the nodes' clocks differ by {} s; synchronize them, because from 300 s on nodes refuse to connect",
             skew.as_secs()
         ));
     }
@@ -80,6 +85,33 @@ pub(crate) fn current(host: &Host, disk: &Disk) -> Vec<u64> {
         return Vec::new();
     }
     host.groups_that(Group::is_current).iter().map(|group| group.tag().replica.0).collect()
+}
+
+/// Updates a report for a stop check, by testing this node's links and its disk.
+pub(crate) async fn tested(core: &Core, mut pong: message::Pong) -> message::Pong {
+    let limit = core.cluster.timers.for_network(SYNC);
+    let (unlinked, synced) = tokio::join!(links::unlinked(&core.cluster), syncs(&core.disk, limit));
+    pong.unlinked = unlinked;
+    if !synced {
+        pong.current.clear();
+    }
+    pong
+}
+
+/// Whether the log completes a write in time. An idle node would not have noticed that its disk hangs.
+async fn syncs(disk: &Disk, limit: Duration) -> bool {
+    disk.storage.probe_log();
+    let began = Instant::now();
+    loop {
+        let (elapsed, waited) = (began.elapsed(), disk.storage.log_stalled_for());
+        if waited.is_zero() || waited < elapsed {
+            return true;
+        }
+        if waited >= limit {
+            return false;
+        }
+        tokio::time::sleep(SYNC_POLL).await;
+    }
 }
 
 /// What keeps the cluster from being healthy, or from doing `without` a member.
@@ -174,25 +206,32 @@ pub(crate) async fn check(
     Ok(with_warnings(core, problems, risks::warnings(&state, &voting, &pongs)))
 }
 
-/// The reports of the members that answer, and this node's. With `test_links`, each first pings all others.
-async fn survey(core: &Core, test_links: bool) -> BTreeMap<NodeId, message::Pong> {
-    let Core { cluster, host, disk, .. } = core;
-    let (mut pongs, unlinked) = match test_links {
-        true => tokio::join!(links::survey(cluster), links::unlinked(cluster)),
+/// The reports of the members that answer, and this node's. With `test`, each first tests its links and its disk.
+async fn survey(core: &Core, test: bool) -> BTreeMap<NodeId, message::Pong> {
+    let cluster = &core.cluster;
+    let (mut pongs, own) = match test {
+        true => tokio::join!(links::survey(cluster), tested(core, own_report(core))),
         false => {
             let ping = message::Ping { current: true, ..message::Ping::default() };
             let (pongs, state) = (cluster.survey(ping).await, cluster.state());
             let others = state.members.keys().filter(|node| **node != cluster.node);
             let unlinked = others.filter(|node| !pongs.contains_key(node)).map(|it| it.0).collect();
-            (pongs, unlinked)
+            (pongs, message::Pong { unlinked, ..own_report(core) })
         }
     };
     let state = cluster.state();
     for (node, pong) in pongs.iter_mut().filter(|(_, pong)| pong.supported_level == 0) {
         pong.current = assumed(&state, *node, pong);
     }
+    pongs.insert(cluster.node, own);
+    pongs
+}
+
+/// What the checks need of this node's own answer to a ping, except its links.
+fn own_report(core: &Core) -> message::Pong {
+    let Core { cluster, host, disk, .. } = core;
     let own = report::own(cluster, host, disk);
-    let own = message::Pong {
+    message::Pong {
         full: own.full,
         stalled: own.stalled,
         current: current(host, disk),
@@ -202,12 +241,9 @@ async fn survey(core: &Core, test_links: bool) -> BTreeMap<NodeId, message::Pong
         backs_up: cluster.presence.backs_up,
         sees_other_cluster: cluster.presence.sees_other_cluster.load(Ordering::Relaxed),
         relays: true,
-        unlinked,
         risks: Some(risks::own(core)),
         ..message::Pong::default()
-    };
-    pongs.insert(cluster.node, own);
-    pongs
+    }
 }
 
 /// The problem of a member that does not answer, with a remedy that can work.

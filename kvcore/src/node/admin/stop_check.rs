@@ -22,23 +22,33 @@ pub(super) fn problems(
     node: NodeId,
 ) -> Vec<String> {
     let links = Links(pongs);
-    let before = Quorums::new(links, |_, _| true);
-    let after = Quorums::new(links, |other, pong| other != node && !pong.closing);
+    let remains = |other, pong: &Pong| other != node && !pong.closing;
+    let (before, after) = (Quorums::new(links, |_, _| true), Quorums::new(links, remains));
+    // A full disk takes no writes. A group that cannot write anyway loses nothing, and its nodes may have to restart to get space.
+    let writes_before = Quorums::new(links, |_, pong| !pong.full);
+    let writes_after = Quorums::new(links, |other, pong| remains(other, pong) && !pong.full);
+    let stops_writes =
+        |voters: &[ReplicaId]| writes_before.exist(voters) && !writes_after.exist(voters);
     let mut problems = Vec::new();
-    if !after.exist(&Vec::from_iter(voting.iter().copied())) {
+    let voting = Vec::from_iter(voting.iter().copied());
+    if !after.exist(&voting) || stops_writes(&voting) {
         problems.push("the metadata group would have no quorum".into());
     }
     let lost = state.table.iter().map(|(id, _)| id).filter(|id| {
         state.electorates(*id).iter().any(|voters| {
             let ids = Vec::from_iter(voters.iter().map(|voter| voter.id));
-            !after.exist(&ids)
-                && (voters.iter().any(|voter| voter.node == node) || before.exist(&ids))
+            let affected = voters.iter().any(|voter| voter.node == node) || before.exist(&ids);
+            (affected && !after.exist(&ids)) || stops_writes(&ids)
         })
     });
     problems.extend(list("partitions that would have no quorum", lost));
     if !problems.is_empty() {
         let closing = pongs.iter().filter(|(other, pong)| **other != node && pong.closing);
         problems.extend(closing.map(|(other, _)| format!("node {other} is shutting down")));
+        let full = pongs.iter().filter(|(other, pong)| **other != node && pong.full);
+        problems.extend(
+            full.map(|(other, _)| format!("node {other} has a full disk; free space there first")),
+        );
     }
     if let Some([one, other]) = only_relayed_by(state, links, node) {
         problems.push(format!(

@@ -111,3 +111,13 @@ fn a_node_that_is_shutting_down_does_not_count_towards_a_quorum() {
     assert_eq!(cluster.may_stop(), [1]);
     assert_eq!(cluster.problems(2)[2], "node 0000000000000001 is shutting down");
 }
+
+#[test]
+fn a_full_disk_does_not_count_unless_writes_have_stopped_anyway() {
+    let mut cluster = Cluster::new(3, &[1, 2, 3]);
+    cluster.pong(1).full = true;
+    assert_eq!(cluster.may_stop(), [1]);
+    assert!(cluster.problems(2)[2].starts_with("node 0000000000000001 has a full disk"));
+    cluster.pong(2).full = true;
+    assert_eq!(cluster.may_stop(), [1, 2, 3]);
+}

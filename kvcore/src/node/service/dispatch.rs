@@ -419,10 +419,7 @@ fn serve(
         }
         request::Body::Ping(ping) if ping.links => {
             let pong = pong(&core, requests, caller, &ping);
-            Box::pin(async move {
-                let unlinked = admin::links::unlinked(&core.cluster).await;
-                Ok(message::Pong { unlinked, ..pong }.into())
-            })
+            Box::pin(async move { Ok(checks::tested(&core, pong).await.into()) })
         }
         request::Body::Ping(ping) => now(reply::Body::Pong(pong(&core, requests, caller, &ping))),
         request::Body::Join(join) => {

@@ -309,6 +309,13 @@ impl Storage {
         wal.stalled_for()
     }
 
+    /// See [`Wal::probe`].
+    pub(super) fn probe_log(&self) {
+        if let Logs::Disk(wal) = &*self.logs.read() {
+            wal.probe();
+        }
+    }
+
     /// See [`Wal::latency`].
     pub(super) fn log_latency(&self) -> Duration {
         let Logs::Disk(wal) = &*self.logs.read() else { return Duration::ZERO };

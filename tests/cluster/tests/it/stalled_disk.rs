@@ -98,6 +98,23 @@ fn slow_requests_and_slow_syncs_are_logged_without_their_data() {
 }
 
 #[test]
+fn ok_to_stop_notices_a_hung_disk_in_an_idle_cluster() {
+    let stage = Stage::new();
+    let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_power());
+    let cluster = Cluster::found(seats.collect(), &["--partitions=1"]);
+    cluster.wait_even(TIMEOUT);
+    let (hung, other) = (&cluster.seats[0], &cluster.seats[1]);
+    for asked in [other, hung] {
+        let endpoints = format!("--endpoints={}", asked.address);
+        distkv(&["ok-to-stop", &other.address, "--wait=30", &endpoints]).ok();
+        hung.power().rule(&["stall sync /data/log/*"]);
+        let refused = distkv(&["ok-to-stop", &other.address, &endpoints]);
+        hung.power().rule(&[]);
+        assert!(refused.code == Some(1) && refused.stdout.contains("no quorum"), "{refused:?}");
+    }
+}
+
+#[test]
 fn leadership_leaves_a_stalled_disk_and_returns_when_it_works() {
     let stage = Stage::new();
     let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")).on_power());
