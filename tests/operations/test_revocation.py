@@ -167,3 +167,12 @@ def test_lists_from_openssl_are_enforced_or_rejected(site, tmp_path):
         wait_until(lambda: site.metric(node, "tls_reload_failed") == 0, "the list's removal")
     site.replace(node.tls / "ca.crl", run(*ca, "-gencrl", "-crlexts", "complete").encode())
     wait_until(lambda: is_revoked(site, tls), "the revocation")
+
+
+def test_health_warns_until_every_node_has_the_list(site):
+    nodes = site.start(2).nodes
+    certs(site, "revoke", site.issue("client", "root", "lost"), "--ca", site.ca)
+    for node in nodes:
+        site.replace(node.tls / "ca.crl", (site.ca / "ca.crl").read_bytes())
+        missing = node is not nodes[-1]
+        wait_until(lambda missing=missing: ("refuses fewer" in site.attempt("health").stderr) == missing, "health")

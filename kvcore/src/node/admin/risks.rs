@@ -34,6 +34,7 @@ pub(crate) fn own(core: &Core) -> Risks {
         ca_seconds_left: ca.map(left),
         tls_rejected: tls.is_some_and(|tls| tls.rejection().is_some()),
         quota_refused: refused_at.is_some_and(|at| at.elapsed() < RECENT),
+        revoked: tls.map_or(0, |tls| tls.revoked()),
         metadata_corrupt: core.disk.has_corrupt_metadata(),
     }
 }
@@ -101,6 +102,7 @@ pub(super) fn warnings(
             "nodes {one} and {other} have no link{more}; repair the network between them"
         ));
     }
+    warnings.extend(missing_revocations(pongs));
     warnings.extend(state.active().flat_map(|member| of_member(member, pongs)));
     warnings
 }
@@ -113,6 +115,17 @@ pub(super) fn of_member(
     let risks = pongs.get(&member.node).and_then(|pong| pong.risks.as_ref());
     let named = |risk| format!("node {} at {} {risk}", member.node, member.address);
     risks.into_iter().flat_map(describe).map(named)
+}
+
+/// Lists are not replicated, so a revocation holds only on the nodes that were given it.
+fn missing_revocations(pongs: &BTreeMap<NodeId, Pong>) -> Option<String> {
+    let counts = pongs.iter().filter_map(|(node, pong)| Some((pong.risks.as_ref()?.revoked, node)));
+    let ((least, lacking), (most, knowing)) = counts.minmax().into_option()?;
+    (least < most).then(|| {
+        format!(
+            "node {lacking} refuses fewer revoked certificates than node {knowing} ({least} and {most}); install the latest revocation list on every node"
+        )
+    })
 }
 
 fn no_failure_tolerated(

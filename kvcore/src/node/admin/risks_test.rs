@@ -44,6 +44,15 @@ fn a_zone_is_named_if_the_other_voters_are_no_quorum() {
 }
 
 #[test]
+fn a_revocation_that_a_node_lacks_is_reported() {
+    let mut cluster = Cluster::new(3, &[1, 2, 3]);
+    cluster.pong(1).risks = Some(Risks { revoked: 2, ..Risks::default() });
+    assert_eq!(warned(&cluster), [""; 0], "older versions report no risks");
+    cluster.pong(3).risks = Some(Risks { revoked: 1, ..Risks::default() });
+    assert_one(&cluster, &["3 refuses fewer", "(1 and 2)"]);
+}
+
+#[test]
 fn a_missing_link_is_reported() {
     assert_one(
         &Cluster::new(3, &[1, 2, 3]).cut(&[(3, 1)]),

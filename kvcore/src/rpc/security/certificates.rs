@@ -175,6 +175,11 @@ impl Certificates {
         (earliest(&loaded.chain), earliest(&loaded.authorities))
     }
 
+    /// How many certificates are revoked here.
+    pub fn revoked(&self) -> u64 {
+        self.current().revocations.count
+    }
+
     /// Whether a file on disk was rejected or needs repair.
     pub fn reload_failed(&self) -> bool {
         self.rejection.borrow().is_some()

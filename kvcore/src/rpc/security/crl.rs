@@ -83,6 +83,11 @@ impl Crl {
         certificate.issuer().as_raw() == self.issuer && self.serials.contains(&certificate.serial)
     }
 
+    /// The issuer name and serial number of each revoked certificate.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (&[u8], &BigUint)> {
+        self.serials.iter().map(|serial| (self.issuer.as_slice(), serial))
+    }
+
     pub(super) fn is_signed_by(&self, ca: &X509Certificate<'_>) -> bool {
         let key = ca.public_key();
         if ca.subject().as_raw() != self.issuer {

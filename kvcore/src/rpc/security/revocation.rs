@@ -6,6 +6,7 @@
 //! webpki's check is not used. It takes the first list with the issuer's name, even if another CA of that name signed it,
 //! skips a list whose distribution point differs from the certificate's, and never checks a CA in the bundle.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ pub(super) struct Revocations {
     pub(super) remembered: Vec<Arc<Crl>>,
     /// The CAs in the bundle that are revoked, or descend from one that is.
     revoked_cas: Vec<CertificateDer<'static>>,
+    /// How many certificates the lists revoke, without the remembered ones of CAs that have left the bundle.
+    pub(super) count: u64,
 }
 
 impl Revocations {
@@ -48,8 +51,12 @@ impl Revocations {
                 remembered.push(list.clone());
             }
         }
-        let authorities = authorities.to_vec();
-        let mut this = Revocations { authorities, installed, remembered, revoked_cas: Vec::new() };
+        let trusted = remembered.iter().filter(|list| cas.iter().any(|ca| list.is_signed_by(ca)));
+        let entries = installed.iter().chain(trusted).flat_map(|list| list.entries());
+        let (authorities, count) =
+            (authorities.to_vec(), BTreeSet::from_iter(entries).len() as u64);
+        let mut this =
+            Revocations { authorities, installed, remembered, revoked_cas: Vec::new(), count };
         this.revoked_cas = this.find_revoked(&cas);
         this
     }
