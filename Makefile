@@ -276,6 +276,9 @@ test-injected: setup
 	$(SIM) --seeds 200 --plant SkippedFence
 	$(SIM) --seeds 200 --plant JobClaimedTwice
 	$(SIM) --seeds 200 --plant IgnoredStall
+	$(SIM) --seeds 200 --plant NoElectionBackoff
+	$(SIM) --seeds 200 --plant TransferToSlowDisk
+	$(SIM) --seeds 200 --plant IgnoredLinks
 	$(SIM) --seeds 200 --plant IgnoredZones
 	$(SIM) --seeds 200 --plant NoLeaderBackoff
 	$(SIM) --seeds 200 --plant WrongIdentity --quiet

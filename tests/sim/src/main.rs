@@ -7,6 +7,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 #![allow(clippy::indexing_slicing, clippy::print_stdout, missing_docs)]
 
+mod approved_stops;
 mod backups;
 mod checks;
 mod clients;
@@ -23,6 +24,7 @@ mod scaling;
 mod scenario;
 mod sustained;
 mod transactions;
+mod wrong_clocks;
 
 use std::backtrace::Backtrace;
 use std::io::Stderr;

@@ -19,7 +19,7 @@ use crate::nodes::{PARTITIONS, Seat, address};
 use crate::retries::Retries;
 use crate::scaling::{Batches, Scaling};
 use crate::transactions::{self, Transactions};
-use crate::{checks, deploys, partial, sustained};
+use crate::{approved_stops, checks, deploys, partial, sustained};
 
 /// For how long there is trouble.
 const TROUBLE: Duration = Duration::from_secs(30);
@@ -72,6 +72,7 @@ pub fn tell(seed: u64, options: &Options) -> Told {
 fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     if !options.quiet {
         sustained::check(seed)?;
+        approved_stops::check(seed, &mut told.faults)?;
     }
     let mut seats: Vec<Seat> = (1..=options.hosts)
         .map(|host| Seat::new(host, options.mixed_timeouts.then_some(seed)))
@@ -112,7 +113,7 @@ fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
     transactions.stop();
     backups.stop();
     groups.stop();
-    told.faults.clone_from(&trouble.counts);
+    told.faults.extend(trouble.counts.clone());
     let recovered = wait(RECOVERY, || {
         trouble.end(&mut seats);
         whole(&seats, &client)

@@ -1,8 +1,10 @@
 //! A hung disk, a flapping node and the loss of a zone, checked while they last: service must resume within [`LIMIT`].
+//! With [`slow_disks`] it may take longer.
 //!
 //! They get a cluster of their own, whose zones and replication factor are known to survive each of them. The
 //! [`targeted`] faults use it afterwards.
 
+mod slow_disks;
 mod targeted;
 
 use std::thread;
@@ -31,9 +33,11 @@ struct Cluster {
     failed: Vec<usize>,
     /// Whether a hung disk gets more writes than its WAL queue holds. Until then a leader commits through its followers.
     heavy: bool,
+    /// The shortest sync when all disks are slow.
+    slow_sync: Duration,
 }
 
-/// Runs the three faults in random order on three to six nodes in three zones, and leaves the hosts empty.
+/// Runs the four faults in random order on three to six nodes in three zones, and leaves the hosts empty.
 pub fn check(seed: u64) -> Result<(), String> {
     let mut random = SmallRng::seed_from_u64(seed.rotate_left(32));
     let mut zones = vec![0, 1, 2];
@@ -41,7 +45,9 @@ pub fn check(seed: u64) -> Result<(), String> {
     zones.shuffle(&mut random);
     let mut cluster = Cluster::start(&zones)?;
     cluster.heavy = seed % 8 == 2;
-    let mut faults = [Cluster::hung_disk, Cluster::flapping, Cluster::zone_loss];
+    cluster.slow_sync = Duration::from_millis(random.random_range(800..2600));
+    let mut faults =
+        [Cluster::hung_disk, Cluster::flapping, Cluster::zone_loss, Cluster::slow_disks];
     faults.shuffle(&mut random);
     for fault in faults {
         wait(RECOVERY, || cluster.settled())?;
@@ -55,6 +61,7 @@ pub fn check(seed: u64) -> Result<(), String> {
     cluster.interrupt_joint_consensus()?;
     cluster.advance_wall_clocks()?;
     cluster.retry_across_split()?;
+    crate::wrong_clocks::check(seed, &cluster.seats)?;
     cluster.client.close();
     cluster.seats.iter_mut().for_each(Seat::wipe);
     Ok(())
@@ -80,6 +87,7 @@ impl Cluster {
             client: connect(&endpoints.join(",")),
             failed: Vec::new(),
             heavy: false,
+            slow_sync: Duration::ZERO,
         })
     }
 
