@@ -23,6 +23,7 @@ _FIXED, _MOVING, _SLIDING = b"/fixed", b"/moving", b"/sliding"
 # A moving window is a sequence of these: the time and cost of a hit. The last has no cost, and the key's expiry time.
 _HIT = struct.Struct("<dq")
 _COUNTERS = struct.Struct("<dqq")
+_TTL_RESOLUTION = 0.001
 # The most attempts to read a window together with its TTL.
 _READS = 3
 # Finds in a window's value the time at which its key expires.
@@ -159,7 +160,8 @@ class Storage(storage.Storage, storage.MovingWindowSupport, storage.SlidingWindo
     def get_sliding_window(self, key: str, expiry: int) -> tuple[int, float, int, float]:
         stored, now = self._read_with_time(self._store.key(key) + _SLIDING, lambda it: _sliding_end(it, expiry))
         window = _Counters.at(now, stored, expiry)
-        remaining = window.remaining(now, expiry)
+        # `limits` takes these times modulo the period, so a whole period would read as none.
+        remaining = min(window.remaining(now, expiry), expiry - _TTL_RESOLUTION)
         return window.previous, remaining if window.previous else 0, window.current, remaining + expiry
 
     def clear_sliding_window(self, key: str, expiry: int) -> None:
