@@ -33,6 +33,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // `Bytes` are slices of the buffer that was received: a value is not copied on its way in.
     tonic_prost_build::configure()
         .bytes(".")
+        // By far the largest reply, and a rare one: inline, it would set the size of every frame.
+        .boxed(".distkv.v1.Reply.body.pong")
         .codec_path("crate::rpc::grpc::decode::BoundedCodec")
         .build_transport(false)
         .emit_rerun_if_changed(false)

@@ -83,7 +83,7 @@ async fn ask(cluster: &ClusterView, departed: &Departed) {
         if let Ok(reply::Body::Pong(pong)) = answer {
             cluster.pool.time().learn_from_member(node, &pong, sent.elapsed());
             let clock_offset_ms = clock_offset(pong.time_ms, sent_ms, cluster.pool.wall_ms());
-            cluster.vitals.lock().insert(node, Vitals { clock_offset_ms, ..Vitals::from(&pong) });
+            cluster.vitals.lock().insert(node, Vitals { clock_offset_ms, ..Vitals::from(&*pong) });
             cluster.pool.incarnations().set_rejection(node, None);
             if pong.removed {
                 departed.send_replace(Some(Departure::Removed));

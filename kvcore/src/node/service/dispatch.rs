@@ -421,7 +421,7 @@ fn serve(
             let pong = pong(&core, requests, caller, &ping);
             Box::pin(async move { Ok(checks::tested(&core, pong).await.into()) })
         }
-        request::Body::Ping(ping) => now(reply::Body::Pong(pong(&core, requests, caller, &ping))),
+        request::Body::Ping(ping) => now(pong(&core, requests, caller, &ping).into()),
         request::Body::Join(join) => {
             Box::pin(
                 async move { admit(&core.cluster, join, timeout).await.map(reply::Body::Joined) },

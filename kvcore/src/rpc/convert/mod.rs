@@ -24,6 +24,23 @@ use crate::types::{ClusterId, Error, GroupId, Kind, NodeId, PartitionId, Result}
 /// The longest error message that is sent, in bytes.
 const ERROR_BYTES: usize = 4096;
 
+/// A message as a reply holds it: by value, or boxed where `build.rs` says so.
+trait Stored<M> {
+    fn unboxed(self) -> M;
+}
+
+impl<M> Stored<M> for M {
+    fn unboxed(self) -> M {
+        self
+    }
+}
+
+impl<M> Stored<M> for Box<M> {
+    fn unboxed(self) -> M {
+        *self
+    }
+}
+
 macro_rules! bodies {
     ($($request:ident -> $reply:ident,)*) => {$(
         impl From<message::$request> for request::Body {
@@ -34,7 +51,7 @@ macro_rules! bodies {
 
         impl From<message::$reply> for reply::Body {
             fn from(message: message::$reply) -> reply::Body {
-                reply::Body::$reply(message)
+                reply::Body::$reply(message.into())
             }
         }
 
@@ -44,7 +61,7 @@ macro_rules! bodies {
 
             fn try_from(reply: reply::Body) -> Result<message::$reply> {
                 match reply {
-                    reply::Body::$reply(message) => Ok(message),
+                    reply::Body::$reply(message) => Ok(Stored::<Self>::unboxed(message)),
                     _ => Err(Error::internal("the reply type does not match the request")
                         .with("expected", stringify!($reply))),
                 }
