@@ -116,7 +116,7 @@ fn commands_preview_hold_and_show_splits() {
         assert!(run(command).ok().contains("distkv resume"), "{command}");
     }
     run("tune --auto-split=off").ok();
-    run("tune --replication-factor=2 --moves-per-node=0")
+    run("tune --yes --replication-factor=2 --moves-per-node=0")
         .assert_refused("InvalidArgument", &["moves_per_node"]);
     let unchanged = json("partitions --json");
     assert_eq!(unchanged["settings"]["replication_factor"], 3);
