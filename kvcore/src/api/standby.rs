@@ -74,6 +74,8 @@ impl Standby {
         loop {
             let (began, mut pause) = (Instant::now(), POLL);
             match self.try_host() {
+                // Without a host, another participant is trying in turn. If that reset the count, none might ever report.
+                Ok(()) if self.publish.borrow().is_none() => {}
                 Ok(()) => failures = 0,
                 Err(error) if error.kind() == Kind::Cancelled => {}
                 Err(error) => {
