@@ -131,6 +131,12 @@ impl Cluster {
     }
 
     fn zone_loss(&mut self, seat: usize) -> Result<(), String> {
+        // Probation delays the spread over zones after nodes have joined, and `health` warns until then.
+        wait(RECOVERY, || {
+            let report = self.client.health_report(CallOptions::default()).wait();
+            let warnings = report.map_err(|error| error.to_string())?.warnings;
+            warnings.into_iter().find(|it| it.starts_with("the loss of zone")).map_or(Ok(()), Err)
+        })?;
         let same = |other: &usize| self.seats[*other].zone == self.seats[seat].zone;
         self.failed = (0..self.seats.len()).filter(same).collect();
         self.failed.iter().for_each(|seat| self.seats[*seat].cut_power(true));
