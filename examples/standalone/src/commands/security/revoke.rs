@@ -42,7 +42,13 @@ impl Revoke {
             true => self.certificate.join(CERT),
             false => self.certificate,
         };
+        let is_first = !self.ca.join(CRL).exists();
         write_list(&self.ca, Some((&path, &self.confirm)))?;
+        if is_first {
+            report::say(
+                "This is a new list. If the CA had one before, copy that back from a node and revoke again.",
+            );
+        }
         report::say("The revocation takes effect when this file is in every node's TLS directory.");
         Ok(ExitCode::SUCCESS)
     }
