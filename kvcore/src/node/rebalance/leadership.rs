@@ -112,8 +112,8 @@ async fn ready(
     max_latency: Duration,
 ) -> Ready {
     let mut by_node = BTreeMap::<NodeId, Vec<u64>>::new();
-    for heir in wanted {
-        by_node.entry(heir.node).or_default().push(heir.id.0);
+    for target in wanted {
+        by_node.entry(target.node).or_default().push(target.id.0);
     }
     let asked = by_node.into_iter().map(|(node, heirs)| {
         let ping = message::Ping { heirs, ..message::Ping::default() };
@@ -148,9 +148,9 @@ async fn hand_away(
     let (heirs, _) = heirs(cluster, &led, max_latency).await;
     for replica in &led {
         let partition = replica.partition();
-        let Some(heir) = heirs.get(&partition) else { continue };
+        let Some(target) = heirs.get(&partition) else { continue };
         resting.insert(partition, Instant::now());
-        if let Err(error) = replica.group().hand_over(*heir).await {
+        if let Err(error) = replica.group().hand_over(*target).await {
             tracing::debug!(%partition, %error, "leadership transfer failed");
         }
     }
@@ -162,9 +162,9 @@ async fn hand_away_map(cluster: &ClusterView, max_latency: Duration, asked: &mut
     if !group.leads() || asked.is_some_and(|since| since.elapsed() < REST) {
         return;
     }
-    let Some(heir) = heir_of_map(cluster, max_latency).await else { return };
+    let Some(target) = heir_of_map(cluster, max_latency).await else { return };
     *asked = Some(Instant::now());
-    if let Err(error) = group.hand_over(heir).await {
+    if let Err(error) = group.hand_over(target).await {
         tracing::debug!(%error, "metadata leadership transfer failed");
     }
 }
@@ -184,32 +184,33 @@ async fn hand_over_preferred(
         if state.moves.contains_key(&partition) || resting.contains_key(&partition) {
             continue;
         }
-        let heir = state.table.assignment(partition).and_then(|assignment| {
+        let target = state.table.assignment(partition).and_then(|assignment| {
             let node = assignment
                 .preferred
                 .filter(|node| *node != cluster.node && backoff.allows(*node))?;
             assignment.replica_on(node)
         });
-        let Some(heir) = heir else { continue };
-        let follows = roomy.contains(&heir.node)
-            && group.voters().voters.contains(&heir.id)
-            && group.follows_closely(heir.id);
+        let Some(target) = target else { continue };
+        let follows = roomy.contains(&target.node)
+            && group.voters().voters.contains(&target.id)
+            && group.follows_closely(target.id);
         if follows && wanted.len() < HANDOVERS {
-            wanted.push((replica, heir));
+            wanted.push((replica, target));
         }
     }
     if wanted.is_empty() {
         return;
     }
-    let Ready { able, .. } = ready(cluster, wanted.iter().map(|(_, heir)| *heir), SLOW_LOG).await;
-    for (replica, heir) in wanted {
+    let Ready { able, .. } =
+        ready(cluster, wanted.iter().map(|(_, target)| *target), SLOW_LOG).await;
+    for (replica, target) in wanted {
         let partition = replica.partition();
         // One that is not ready is asked again later, too.
         resting.insert(partition, Instant::now());
-        if !able.contains(&heir.id) {
+        if !able.contains(&target.id) {
             continue;
         }
-        if let Err(error) = replica.hand_over(heir.id).await {
+        if let Err(error) = replica.hand_over(target.id).await {
             tracing::debug!(%partition, %error, "leadership transfer failed");
         }
     }
@@ -229,8 +230,8 @@ pub(crate) async fn hand_over_all(cluster: &ClusterView, host: &Host) {
         });
         let of_map = if metadata.leads() { heir_of_map(cluster, ANY_LOG).await } else { None };
         map |= of_map.is_some();
-        for (group, heir) in handed.chain(of_map.map(|heir| (metadata.clone(), heir))) {
-            if let Err(error) = group.hand_over(heir).await {
+        for (group, target) in handed.chain(of_map.map(|target| (metadata.clone(), target))) {
+            if let Err(error) = group.hand_over(target).await {
                 tracing::debug!(%error, "leadership transfer failed");
             }
         }
