@@ -20,12 +20,13 @@ const FILES: [&str; 9] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let root = Path::new("..").join("proto");
+    // A symbolic link in a checkout, which `cargo package` and `cargo vendor` follow.
+    let root = Path::new("proto");
     println!("cargo:rerun-if-changed=build.rs");
     for file in FILES {
         println!("cargo:rerun-if-changed={}", root.join(file).display());
     }
-    let descriptors = protox::compile(FILES, [&root])?;
+    let descriptors = protox::compile(FILES, [root])?;
     // What clients ask the server for that know nothing of these files.
     let out = std::env::var("OUT_DIR")?;
     std::fs::write(Path::new(&out).join("descriptors.bin"), descriptors.encode_to_vec())?;

@@ -14,7 +14,7 @@ const PUBLIC: [&str; 4] = [
     "distkv/v1/coordination.proto",
     "distkv/v1/queues.proto",
 ];
-const PROMISED: &str = include_str!("../../../proto/promised.txt");
+const PROMISED: &str = include_str!("../../proto/promised.txt");
 
 /// All that matters on the wire and in code that is made from it, a line for each thing.
 fn lines(files: FileDescriptorSet) -> BTreeSet<String> {
