@@ -238,7 +238,7 @@ impl Transaction {
 
     /// Commits. Gives the next attempt after a conflict, otherwise None.
     fn _commit<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        guard(py, || self.finish(py, api::Transaction::commit))
+        guard(py, || self.finish(py, |attempt| attempt.finish(true)))
     }
 
     /// Ends an attempt whose function failed. Gives the next attempt if its reads were inconsistent, otherwise None.

@@ -315,7 +315,7 @@ pub extern "C" fn distkv_transaction_commit_async(
 }
 
 fn commit(transaction: *const distkv_transaction) -> Result<Op<Option<Transaction>>> {
-    handles::look(transaction, "transaction", |transaction| Ok(transaction.owned()?.commit()))
+    handles::look(transaction, "transaction", |transaction| Ok(transaction.owned()?.finish(true)))
 }
 
 /// Ends a transaction from distkv_client_begin_transaction without writing, and checks that its reads were

@@ -174,7 +174,9 @@ impl TransactionHandle {
         &self,
         cancel: Option<Arc<Cancel>>,
     ) -> Result<Option<Arc<TransactionHandle>>, CallError> {
-        Ok(call_unless_cancelled(cancel, || Ok(self.0.commit())).await?.map(TransactionHandle::new))
+        Ok(call_unless_cancelled(cancel, || Ok(self.0.finish(true)))
+            .await?
+            .map(TransactionHandle::new))
     }
 
     /// Ends the attempt after its body failed. Returns the next attempt if the reads were inconsistent.

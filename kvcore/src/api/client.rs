@@ -269,7 +269,7 @@ impl Client {
     /// Closes the client: calls in flight fail with `Cancelled`, later ones with `Closed`. Idempotent. Other
     /// clients and the in-process node are unaffected. Blocks briefly while connections close, and while the node
     /// of a shared store stops if this client hosts it. In a callback or an asynchronous task it does not block, and
-    /// both end in the background. Its locks are released first, for up to a second; its leases expire.
+    /// both end in the background. Pending releases get up to a second; locks and leases that are still held expire.
     pub fn close(&self) {
         self.0.close();
     }

@@ -1,4 +1,4 @@
-//! The public API, used by Rust programs, the CLI and all bindings.
+//! The public API, used by the CLI and all bindings. New Rust programs should use the `distkv` crate, which wraps it.
 //!
 //! A program starts a [`Node`], which holds replicas, votes and serves requests, or connects a thin
 //! [`Client`], which holds only the routing table. Both offer the same operations. Each returns an
@@ -10,7 +10,7 @@
 //! stops with the last of them. Nothing outlives its handles, installs signal handlers or changes the
 //! host's allocator. Every handle is cheap to clone and may be used from any thread.
 //!
-//! `node` and `client` are the handles. `shared` and `participant` open one directory from several processes.
+//! `node` and `client` are the handles, and `store` closes both. `shared` and `participant` open one directory from several processes.
 //! `connect` opens a thin client, and `reconnect` replaces one in a forked child.
 //!
 //! - `kv`, `coordination` and `admin` add operations.
@@ -31,6 +31,7 @@ mod process;
 mod reconnect;
 mod shared;
 mod standby;
+mod store;
 
 #[cfg(feature = "rocksdb")]
 pub use admin::backup::salvage;
@@ -46,6 +47,8 @@ pub use coordination::queue::Job;
 pub use coordination::watch::{Watch, WatchOptions};
 pub use execution::op::{Op, may_wait};
 #[doc(hidden)]
+pub use execution::scoped::Scoped;
+#[doc(hidden)]
 pub use execution::starts::cancel_ephemeral_starts;
 pub use kv::scan::{Pair, Scan};
 pub use kv::transaction::Transaction;
@@ -53,6 +56,8 @@ pub use kv::update::{Step, Update};
 pub use node::Node;
 pub use process::fork::Process;
 pub use process::logs::{LogLevel, LogRecord, Logs};
+#[doc(hidden)]
+pub use store::Store;
 
 pub use crate::backup::{
     BackupInfo, BackupOptions, BackupOrigin, Destination, OnProgress, Progress, RestoreOptions,

@@ -1,5 +1,6 @@
 //! `Node`: starts and stops an in-process cluster member, and owns its runtime.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +15,8 @@ use super::execution::callbacks::in_callback;
 use super::execution::op::Op;
 use super::execution::runtime::Runtime;
 use super::execution::starts;
-use super::process::fork;
-use super::process::system;
-use crate::node::{Current, Departure, Status, Supervisor};
+use super::process::{exit, fork, system};
+use crate::node::{Current, Departure, Status, Supervisor, has_single_file_state};
 use crate::rpc::Peer;
 use crate::types::config::{NodeConfig, NodeOptions};
 use crate::types::{ClusterId, Error, Kind, Limits, NodeId, Result};
@@ -284,7 +284,7 @@ pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
             let cause = "the data directory is a distkv:// URL; pass a URL to connect instead";
             return Err(Error::new(Kind::InvalidArgument, cause));
         }
-        check_storage()?;
+        prepare_storage(&input::resolve_path(dir))?;
     }
     config.data_dir.iter_mut().for_each(input::make_absolute);
     config.backup.dir.iter_mut().for_each(input::make_absolute);
@@ -293,13 +293,14 @@ pub(super) fn prepare(config: &mut NodeOptions) -> Result<()> {
     Ok(())
 }
 
-/// Refuses data directories in a client-only build.
-pub(super) fn check_storage() -> Result<()> {
-    if cfg!(all(feature = "client-only", not(feature = "rocksdb"))) {
-        let cause = "this client-only build cannot use a data directory; connect to a cluster, or start a node in memory";
-        return Err(Error::new(Kind::Unsupported, cause));
+/// Refuses a data directory in a build without RocksDB, unless such a build of an earlier version has written it.
+pub(super) fn prepare_storage(dir: &Path) -> Result<()> {
+    if cfg!(any(feature = "rocksdb", feature = "planted", test)) || has_single_file_state(dir) {
+        exit::watch();
+        return Ok(());
     }
-    Ok(())
+    let cause = "this client-only build cannot use a data directory; enable the cargo feature `rocksdb`, connect to a cluster, or start a node in memory";
+    Err(Error::new(Kind::Unsupported, cause))
 }
 
 /// Returns when the client's node has been seen leaving, and is a member that stays.

@@ -10,9 +10,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::coordination::claim::Job;
+use super::coordination::claim_callers::Callers;
 use super::operations::Client;
 use super::transaction::validate::DeletionCounts;
 use super::watch::Hub;
+use crate::types::Result;
 
 /// The longest that closing a client waits for releases.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,6 +31,7 @@ pub(super) struct Background {
     pub(super) jobs: AtomicU16,
     /// The time in the latest job id.
     pub(super) job_time_ms: Mutex<u64>,
+    pub(super) claims: Callers<Result<Option<Job>>>,
     pub(super) hub: Hub,
     /// Each task that may have something to release holds a clone.
     releasing: Arc<()>,
@@ -43,6 +47,7 @@ impl Default for Background {
             deletion_counts: DeletionCounts::default(),
             jobs: AtomicU16::default(),
             job_time_ms: Mutex::default(),
+            claims: Callers::default(),
             hub: Hub::default(),
             releasing: Arc::default(),
             closing: watch::Sender::new(false),

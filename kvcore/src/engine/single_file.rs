@@ -34,6 +34,11 @@ pub struct WholeEngine {
 }
 
 impl WholeEngine {
+    /// Whether a directory has this engine's file, and no RocksDB database.
+    pub fn is_in(dir: &Path) -> bool {
+        dir.join(NAME).is_file() && !dir.join("CURRENT").exists()
+    }
+
     /// Opens what is in a directory, which is made if need be.
     ///
     /// # Errors

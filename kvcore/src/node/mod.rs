@@ -59,6 +59,7 @@ pub use service::operator::locks::{LockInfo, LockList};
 pub use service::operator::quotas::{QuotaList, RateQuota, SizeQuota};
 pub use service::operator::top::{BusyCaller, BusyKey, Top};
 pub use service::operator::usage::{PrefixUsage, Usage};
+pub(crate) use storage::has_single_file_state;
 #[cfg(feature = "rocksdb")]
 pub use storage::inspect::{Inspection, LogFiles, StateFiles, StoredReplica, inspect};
 pub(crate) use storage::network::with_recorded_settings;

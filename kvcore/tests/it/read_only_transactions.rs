@@ -1,6 +1,6 @@
 //! Read-only transactions, which commit their checks through the log only if a leader cannot validate them.
 
-use kvcore::api::{Change, Client, Node, NodeConfig, ScanOptions, Transaction};
+use kvcore::api::{Change, Client, Kind, Node, NodeConfig, ScanOptions, Transaction};
 
 use crate::cluster::{metric, put};
 use crate::secure::long;
@@ -36,7 +36,7 @@ fn only_a_deletion_that_may_concern_the_reads_causes_a_commit() {
         ] {
             let (transaction, before) = (read(&client), commits());
             create_and_delete(&client, key, times);
-            assert!(transaction.commit().wait().unwrap().is_none());
+            assert!(transaction.finish(true).wait().unwrap().is_none());
             assert_eq!(commits() - before, logged, "{key}, {times} times");
         }
     }
@@ -51,8 +51,25 @@ fn a_changed_or_added_key_is_a_conflict() {
     for key in ["user/1", "user/2", "absent"] {
         let transaction = read(&client);
         put(&client, key, "2").unwrap();
-        let retry = transaction.commit().wait().unwrap().expect(key);
+        let retry = transaction.finish(true).wait().unwrap().expect(key);
         retry.abort().wait().unwrap();
     }
     node.close().unwrap();
+}
+
+#[test]
+fn a_conflict_is_an_error_of_try_commit() {
+    let node = Node::start(NodeConfig::default()).wait().unwrap();
+    let client = node.client().unwrap();
+    put(&client, "user/1", "1").unwrap();
+    let [reading, writing, released] = [(); 3].map(|()| read(&client));
+    writing.put("absent".into(), "1".into()).unwrap();
+    put(&client, "user/1", "2").unwrap();
+    for transaction in [reading, writing] {
+        assert_eq!(transaction.try_commit().wait().unwrap_err().kind(), Kind::Conflict);
+    }
+    #[expect(deprecated, reason = "the compiler must warn that this can hide a conflict")]
+    let retry = released.commit().wait().unwrap();
+    retry.unwrap().try_commit().wait().unwrap();
+    read(&client).try_commit().wait().unwrap();
 }

@@ -329,7 +329,7 @@ fn a_transaction_reads_like_a_map() {
                 }
             }
         }
-        assert!(tx.commit().wait()?.is_none(), "a lone transaction has conflicted");
+        tx.try_commit().wait()?;
         assert_eq!(tx.get("a".into()).wait().unwrap_err().kind(), Kind::Closed);
         Ok(())
     });

@@ -10,6 +10,7 @@ const UNSAFE: &[&str] = &[
     "bindings/uniffi/src/direct.rs",
     "examples/standalone/src/child.rs",
     "examples/standalone/src/malloc.rs",
+    "kvcore/src/api/process/exit.rs",
     "kvcore/src/api/process/fork.rs",
     "python/src/buffer.rs",
     "python/src/thread_exit.rs",

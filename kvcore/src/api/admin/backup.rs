@@ -120,7 +120,9 @@ pub fn restore(
 ) -> Op<BackupInfo> {
     make_absolute(&mut data_dir);
     fork::watch();
-    if let Err(error) = crate::api::node::check_storage().and_then(|()| fork::has_engine()) {
+    if let Err(error) =
+        crate::api::node::prepare_storage(&data_dir).and_then(|()| fork::has_engine())
+    {
         return Op::ready(Err(error));
     }
     let progress = options.progress.clone();

@@ -47,7 +47,8 @@ impl Client {
         })
     }
 
-    /// Claims the first ready job of a queue. Returns `None` if there was none within the options' `wait`.
+    /// Claims the first ready job of a queue. Returns `None` if there was none within the options' `wait`. If the
+    /// result is never taken, the job returns to its queue without using up an attempt.
     ///
     /// # Errors
     /// `InvalidArgument` for an option out of range; otherwise as [`enqueue`](Client::enqueue), once the wait has ended.
@@ -60,6 +61,11 @@ impl Client {
                 value: job.value.clone(),
                 handle: Handle::new(owner, job),
             }))
+        })
+        .on_take(|job| {
+            job.iter()
+                .filter_map(|job| job.handle.get())
+                .for_each(|job| job.holder.mark_delivered())
         })
     }
 

@@ -69,6 +69,11 @@ impl Drop for Turn {
     }
 }
 
+/// Whether this thread belongs to one of the library's runtimes.
+pub(in crate::api) fn on_library_thread() -> bool {
+    HERE.try_with(|here| here.borrow().is_some()).unwrap_or(false)
+}
+
 /// Whether this thread is in the middle of a callback.
 pub(in crate::api) fn in_callback() -> bool {
     IN_CALLBACK.get()

@@ -1,6 +1,7 @@
 //! Runs operations and delivers their results. Each file imports only those listed before it.
 //!
 //! - `callbacks` runs the callbacks of users.
+//! - `scoped` cancels an operation when it is dropped.
 //! - `runtime` starts and stops the threads.
 //! - `op` is the handle of one operation.
 //! - `starts` lets an exit handler cancel the starts of ephemeral nodes.
@@ -8,4 +9,5 @@
 pub(super) mod callbacks;
 pub(super) mod op;
 pub(super) mod runtime;
+pub(super) mod scoped;
 pub(super) mod starts;

@@ -26,14 +26,16 @@ const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// It always completes: by its deadline, by [`cancel`](Op::cancel), or when its node or client closes. Dropping
 /// it neither cancels nor waits. The operation continues and its result is discarded, except that a result that
 /// must not be lost, such as a scan page, is returned to its source.
+#[must_use = "its error is lost unless you `.await` it or call `.wait()`"]
 pub struct Op<T> {
     shared: Arc<Shared<T>>,
     work: Work,
+    on_take: fn(&T),
 }
 
 /// What brings the result.
 enum Work {
-    /// It was there from the beginning.
+    /// Nothing that can be cancelled.
     Done,
     Task(AbortHandle),
     /// Something that others need as well; on that runtime.
@@ -102,7 +104,7 @@ impl<T: Send + 'static> Op<T> {
                 }
             }),
         );
-        Op { shared, work: Work::Task(task) }
+        Op::new(shared, Work::Task(task))
     }
 
     /// Runs `work` on a runtime, and then `settle` on a thread of its own, which may block, with what came of it:
@@ -116,24 +118,36 @@ impl<T: Send + 'static> Op<T> {
         F: Future<Output = Result<U>> + Send + 'static,
         U: Send + 'static,
     {
-        let shared = Shared::pending(None);
-        let finish = Finish { shared: shared.clone() };
         let (task, waiter) = (runtime.spawn(work), runtime.clone());
         let abort = task.abort_handle();
-        let see_to_its_end = move || {
-            keep_pipes_quiet();
-            let done = waiter.block_on(task).unwrap_or_else(|error| {
+        let mut op = Op::on_thread("distkv-settle", move || {
+            settle(waiter.block_on(task).unwrap_or_else(|error| {
                 Err(if error.is_panic() { panicked() } else { cancelled() })
-            });
-            finish.with(settle(done));
+            }))
+        });
+        if op.is_ready() {
+            // Either the task has ended, or the thread did not start.
+            abort.abort();
+        }
+        op.work = Work::Task(abort);
+        op
+    }
+
+    /// Runs blocking work on a new thread. It cannot be cancelled.
+    pub(in crate::api) fn on_thread(
+        name: &str,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Op<T> {
+        let shared = Shared::pending(None);
+        let finish = Finish { shared: shared.clone() };
+        let run = move || {
+            keep_pipes_quiet();
+            finish.with(work());
         };
-        match std::thread::Builder::new().name("distkv-settle".into()).spawn(see_to_its_end) {
-            Ok(_) => Op { shared, work: Work::Task(abort) },
+        match std::thread::Builder::new().name(name.into()).spawn(run) {
+            Ok(_) => Op::new(shared, Work::Done),
             Err(error) => {
-                abort.abort();
-                Op::ready(Err(
-                    Error::new(Kind::Internal, "a thread cannot be started").because(error)
-                ))
+                Op::ready(Err(Error::internal("a thread cannot be started").because(error)))
             }
         }
     }
@@ -142,7 +156,7 @@ impl<T: Send + 'static> Op<T> {
     /// goes on on a runtime.
     pub(in crate::api) fn joint(runtime: &Handle) -> (Op<T>, Finish<T>) {
         let shared = Shared::pending(None);
-        (Op { shared: shared.clone(), work: Work::Joint(runtime.clone()) }, Finish { shared })
+        (Op::new(shared.clone(), Work::Joint(runtime.clone())), Finish { shared })
     }
 
     /// Holds something until the operation is over.
@@ -156,7 +170,7 @@ impl<T: Send + 'static> Op<T> {
     pub fn ready(result: Result<T>) -> Op<T> {
         let shared = Shared::pending(None);
         shared.finish(result);
-        Op { shared, work: Work::Done }
+        Op::new(shared, Work::Done)
     }
 
     /// Blocks until the operation completes, and takes the result.
@@ -175,7 +189,7 @@ impl<T: Send + 'static> Op<T> {
     /// Waits up to the given timeout (capped at a year), and takes the result if it is ready.
     pub fn wait_for(&self, patience: Duration) -> Option<Result<T>> {
         match self.state_within(patience) {
-            Ok(mut state) => take(&mut state),
+            Ok(mut state) => self.take_from(&mut state),
             Err(error) => Some(Err(error)),
         }
     }
@@ -245,7 +259,7 @@ impl<T: Send + 'static> Op<T> {
 
     /// Takes the result if it is ready.
     pub fn take(&self) -> Option<Result<T>> {
-        take(&mut self.shared.state.lock())
+        self.take_from(&mut self.shared.state.lock())
     }
 
     /// Fails the operation with `Cancelled` unless it is complete. A request already sent may still take effect.
@@ -279,7 +293,7 @@ impl Op<()> {
         let shared = Shared::pending(None);
         let signalled = Signalled(shared.clone());
         let task = spawn(runtime, signal.map(move |()| drop(signalled)).boxed());
-        Op { shared, work: Work::Task(task) }
+        Op::new(shared, Work::Task(task))
     }
 }
 
@@ -292,7 +306,7 @@ impl<T> Future for Op<T> {
             *waker = Some(context.waker().clone());
             return Poll::Pending;
         }
-        match take(&mut state) {
+        match self.take_from(&mut state) {
             Some(result) => Poll::Ready(result),
             None => Poll::Pending,
         }
@@ -304,13 +318,27 @@ fn spawn(runtime: &Handle, task: BoxFuture<'static, ()>) -> AbortHandle {
     runtime.spawn(task).abort_handle()
 }
 
-fn take<T>(state: &mut State<T>) -> Option<Result<T>> {
-    match std::mem::replace(state, State::Taken) {
-        State::Ready(result) => Some(result),
-        State::Taken => Some(Err(Error::new(Kind::InvalidArgument, "the result was taken before"))),
-        pending @ State::Pending { .. } => {
-            *state = pending;
-            None
+impl<T> Op<T> {
+    fn new(shared: Arc<Shared<T>>, work: Work) -> Op<T> {
+        Op { shared, work, on_take: |_| {} }
+    }
+
+    /// Calls a function when the caller takes a successful result.
+    pub(in crate::api) fn on_take(mut self, on_take: fn(&T)) -> Op<T> {
+        self.on_take = on_take;
+        self
+    }
+
+    fn take_from(&self, state: &mut State<T>) -> Option<Result<T>> {
+        match std::mem::replace(state, State::Taken) {
+            State::Ready(result) => Some(result.inspect(self.on_take)),
+            State::Taken => {
+                Some(Err(Error::new(Kind::InvalidArgument, "the result was taken before")))
+            }
+            pending @ State::Pending { .. } => {
+                *state = pending;
+                None
+            }
         }
     }
 }

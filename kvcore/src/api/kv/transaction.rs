@@ -8,6 +8,7 @@ use futures::FutureExt;
 use crate::api::client::{Changed, Client};
 use crate::api::config::options::{CallOptions, ScanOptions};
 use crate::api::execution::op::{self, Op};
+use crate::api::execution::scoped::Scoped;
 use crate::client;
 use crate::types::expiry::{Expiry, Fence, TtlOptions};
 use crate::types::transaction::{Check, Part};
@@ -30,7 +31,7 @@ impl Client {
     ///
     /// # Errors
     /// The function's error; `WouldDeadlock` inside a callback; as [`begin_transaction`](Client::begin_transaction) and
-    /// [`Transaction::commit`].
+    /// [`Transaction::try_commit`].
     pub fn transact<T, E: From<Error>>(
         &self,
         mut function: impl FnMut(&Transaction) -> Result<T, E>,
@@ -47,7 +48,8 @@ impl Client {
         }
     }
 
-    /// The asynchronous form of [`transact`](Client::transact). It works on any executor.
+    /// The asynchronous form of [`transact`](Client::transact). It works on any executor. Dropping the future cancels it,
+    /// but a commit that was sent may still take effect.
     ///
     /// # Errors
     /// As [`transact`](Client::transact).
@@ -60,14 +62,14 @@ impl Client {
         loop {
             let run = async { function(transaction.clone()).await };
             let result = AssertUnwindSafe(run).catch_unwind().await;
-            match transaction.finish(matches!(result, Ok(Ok(_)))).await? {
+            match Scoped::new(transaction.finish(matches!(result, Ok(Ok(_))))).await? {
                 Some(next) => transaction = next,
                 None => return result.unwrap_or_else(|panic| resume_unwind(panic)),
             }
         }
     }
 
-    /// Starts a transaction that the caller ends with [`Transaction::commit`] or [`Transaction::abort`]. The timeout
+    /// Starts a transaction that the caller ends with [`Transaction::try_commit`] or [`Transaction::abort`]. The timeout
     /// covers all its attempts.
     ///
     /// # Errors
@@ -240,10 +242,21 @@ impl Transaction {
         }
     }
 
+    /// Commits, or fails. Unlike [`Client::transact`], it does not retry.
+    ///
+    /// # Errors
+    /// `Conflict` if something that the transaction read has changed; otherwise as [`Client::commit`].
+    pub fn try_commit(&self) -> Op<()> {
+        self.client.start(|_| self.attempt.commit_once())
+    }
+
     /// Commits, and returns `None`. After a conflict it returns the next attempt, on which the work must be repeated.
     ///
     /// # Errors
     /// `Conflict` if there is no time for another attempt; otherwise as [`Client::commit`].
+    #[deprecated(
+        note = "after a conflict this returns `Ok(Some(_))` and has written nothing; use `Client::transact`, which retries, or `try_commit`, which fails"
+    )]
     pub fn commit(&self) -> Op<Option<Transaction>> {
         self.finish(true)
     }
@@ -264,7 +277,9 @@ impl Transaction {
         }
     }
 
-    fn finish(&self, commit: bool) -> Op<Option<Transaction>> {
+    /// For the retry loops of bindings: commits or aborts, and returns the next attempt after a conflict.
+    #[doc(hidden)]
+    pub fn finish(&self, commit: bool) -> Op<Option<Transaction>> {
         let client = self.client.clone();
         self.client.start(|_| {
             let finished = self.attempt.finish(commit);

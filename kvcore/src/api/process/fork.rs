@@ -9,8 +9,6 @@
 //! process with its exit status before RocksDB's handler runs. Handlers that the child registered have run by
 //! then; those registered before the fork belong to the parent and do not run.
 
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-use std::ffi::{c_int, c_void};
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -98,11 +96,8 @@ extern "C" fn in_child() {
     threads::after_fork(true);
     GENERATION.fetch_add(1, Ordering::AcqRel);
     release_descriptors();
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if ENGINE.load(Ordering::Acquire) {
-        // SAFETY: `on_exit` takes a function of this shape and hands it the exit status; there is
-        // nothing to be done if its table is full.
-        unsafe { on_exit(leave, std::ptr::null_mut()) };
+        super::exit::skip_earlier_handlers();
     }
 }
 
@@ -118,19 +113,5 @@ fn release_descriptors() {
                 libc::close(null);
             }
         }
-    }
-}
-
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-unsafe extern "C" {
-    fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
-}
-
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-extern "C" fn leave(status: c_int, _argument: *mut c_void) {
-    // SAFETY: a null stream means all of them, and `_exit` takes any status.
-    unsafe {
-        libc::fflush(std::ptr::null_mut());
-        libc::_exit(status)
     }
 }

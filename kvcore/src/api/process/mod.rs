@@ -1,9 +1,11 @@
 //! The interface to the host process.
 //!
-//! - `fork` detects forks.
+//! - `fork` detects forks, and `exit` lets it end with an open node.
 //! - `system` provides its clocks and randomness.
 //! - `logs` passes log records to a host in another language.
 
+#[allow(unsafe_code)]
+pub(super) mod exit;
 #[allow(unsafe_code)]
 pub(super) mod fork;
 pub(super) mod logs;

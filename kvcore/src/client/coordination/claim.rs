@@ -8,6 +8,7 @@ use futures::FutureExt;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::claim_callers::Caller;
 use super::queue::{Claim, claim_lost};
 use super::renewal::{Holder, Renewal, Renewed};
 use crate::client::operations::{Client, unexpected};
@@ -83,11 +84,25 @@ impl Client {
         if options.max_attempts == 0 {
             return Err(Error::new(Kind::InvalidArgument, "max_attempts must be at least 1"));
         }
+        let (tell, told) = oneshot::channel();
+        if let Some(caller) = self.background.claims.attach(&queue, options, tell) {
+            self.spawn_claim(queue, options, caller, timeout);
+        }
+        told.await.unwrap_or_else(|_| Err(Error::new(Kind::Cancelled, "the client was closed")))
+    }
+
+    /// Claims in a task, so that a job that arrives after its caller has left is returned at once.
+    fn spawn_claim(
+        &self,
+        queue: Bytes,
+        options: ClaimOptions,
+        caller: Arc<Caller<Result<Option<Job>>>>,
+        timeout: Duration,
+    ) {
         let until = options.wait.and_then(|wait| Instant::now().checked_add(wait));
         let left =
             move || until.map_or(WAIT, |until| until.saturating_duration_since(Instant::now()));
-        let (client, (tell, told)) = (self.clone(), oneshot::channel());
-        // In a task, so that a job that arrives after its caller has left is returned at once, without using up an attempt.
+        let client = self.clone();
         let claim = async move {
             let (begun, mut expired) = (Instant::now(), 0);
             let claimed = loop {
@@ -96,7 +111,7 @@ impl Client {
                     // That job is gone, and others may be ready.
                     Err(error)
                         if error.kind() == Kind::NotFound
-                            && (tell.is_closed()
+                            && (caller.has_left()
                                 || left().is_zero() && begun.elapsed() >= timeout) =>
                     {
                         break Ok(None);
@@ -105,32 +120,29 @@ impl Client {
                     Err(error) if error.kind() == Kind::Conflict => {
                         // Each such claim has used up an attempt of its job.
                         expired += 1;
-                        if expired >= EXPIRED_CLAIMS || tell.is_closed() {
+                        if expired >= EXPIRED_CLAIMS || caller.has_left() {
                             let message = "claims expire before they arrive; raise the ttl";
                             break Err(Error::new(Kind::Unavailable, message)
                                 .with("ttl_ms", options.ttl.as_millis()));
                         }
                     }
-                    claimed if tell.is_closed() || left().is_zero() => break claimed,
+                    claimed if caller.has_left() || left().is_zero() => break claimed,
                     Ok(None) => expired = 0,
                     Err(error) if error.kind().retryable() => tokio::time::sleep(PAUSE).await,
                     claimed => break claimed,
                 }
             };
-            if let Err(Ok(Some(job))) = tell.send(claimed) {
+            if let Err(Ok(Some(job))) = caller.send(claimed) {
                 client.unclaim(job, timeout).await;
             }
         };
         self.background.spawn_releasing(claim.boxed());
-        told.await.unwrap_or_else(|_| Err(Error::new(Kind::Cancelled, "the client was closed")))
     }
 
     /// Returns a job that no consumer has received, without using up an attempt. If that fails, its claim expires.
     pub async fn unclaim(&self, job: Job, timeout: Duration) {
         job.holder.detach();
-        let unused =
-            Claim { attempts: job.claim.attempts.saturating_sub(1), last: false, ..job.claim };
-        drop(self.retry_job(&unused, Duration::ZERO, timeout).await);
+        drop(self.retry_job(&job.claim.unused(), Duration::ZERO, timeout).await);
     }
 
     async fn claim_once(

@@ -40,6 +40,11 @@ impl Claim {
         Fence { key: self.id.state_key(&self.queue), token: self.token }
     }
 
+    /// The same claim, whose retry uses up no attempt.
+    pub(super) fn unused(&self) -> Claim {
+        Claim { attempts: self.attempts.saturating_sub(1), last: false, ..self.clone() }
+    }
+
     /// The writes that acknowledge the job.
     pub fn deletes(&self) -> Vec<Change> {
         deletes(&self.queue, self.id)

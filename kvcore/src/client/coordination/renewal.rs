@@ -81,6 +81,8 @@ struct Shared {
     confirmed: Mutex<Duration>,
     lost: watch::Sender<bool>,
     stage: watch::Sender<Stage>,
+    /// For a job: whether the program has received it.
+    delivered: AtomicBool,
 }
 
 impl Drop for Holder {
@@ -116,6 +118,10 @@ impl Shared {
             }
             applies
         });
+    }
+
+    fn is_undelivered_job(&self) -> bool {
+        matches!(self.what, Renewed::Job(_)) && !self.delivered.load(Ordering::Acquire)
     }
 
     fn is_lock(&self) -> bool {
@@ -190,7 +196,8 @@ impl Shared {
     async fn release(&self, timeout: Duration) -> Result<bool> {
         match &self.what {
             Renewed::Job(claim) => {
-                self.client.retry_job(claim, Duration::ZERO, timeout).await.map(|()| true)
+                let claim = if self.is_undelivered_job() { claim.unused() } else { claim.clone() };
+                self.client.retry_job(&claim, Duration::ZERO, timeout).await.map(|()| true)
             }
             Renewed::Lease(lease) => self.client.revoke_lease(*lease, timeout).await.map(|()| true),
             Renewed::Lock(Fence { key, token }) => {
@@ -220,6 +227,7 @@ impl Holder {
             confirmed,
             lost,
             stage: watch::Sender::new(Stage::Held),
+            delivered: AtomicBool::new(false),
         });
         let renewing = Renewing(shared.clone());
         let (mut stage, mut closing) =
@@ -231,7 +239,10 @@ impl Holder {
                 biased;
                 _ = stage.changed() => {}
                 _ = closing.wait_for(|closing| *closing) => {
-                    // It expires: a lock's holder may still be working, and a lease's keys outlast a restart.
+                    if shared.is_undelivered_job() {
+                        shared.advance(Stage::Held, Stage::Abandoned);
+                    }
+                    // Anything else expires: a lock's holder may still be working, and a lease's keys outlast a restart.
                     shared.advance(Stage::Held, Stage::Ended);
                     left_held = shared.is_lock() && !shared.remaining().is_zero();
                 }
@@ -249,6 +260,11 @@ impl Holder {
         };
         client.background.spawn_releasing(task.boxed());
         Holder { shared, entered: AtomicBool::new(false) }
+    }
+
+    /// Notes that the program has received a job, so that dropping it uses up an attempt.
+    pub fn mark_delivered(&self) {
+        self.shared.delivered.store(true, Ordering::Release);
     }
 
     /// Marks the start of a block that releases it at its end. False if it was released, or another block has started.

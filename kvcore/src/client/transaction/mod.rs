@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryFutureExt, stream};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -62,6 +62,8 @@ pub struct Transaction {
     /// The conflicts of earlier attempts, and the last of them.
     conflicts: u32,
     last_conflict: Option<Arc<Error>>,
+    /// Whether a conflict leads to another attempt.
+    retries: bool,
     reserved: BTreeSet<PartitionId>,
     /// `None` once the attempt has ended.
     state: Arc<Mutex<Option<State>>>,
@@ -100,6 +102,7 @@ impl Client {
             begun: Instant::now(),
             conflicts: 0,
             last_conflict: None,
+            retries: true,
             reserved: BTreeSet::new(),
             state: Arc::new(Mutex::new(Some(State::default()))),
         }
@@ -308,6 +311,10 @@ impl Transaction {
                 _ => this.validate(&buffer, &part).await,
             };
             let finished = match finished {
+                Err(conflict) if conflict.failed_check().is_some() && !this.retries => {
+                    let message = "the transaction conflicted and applied nothing; run it again";
+                    Err(Error::new(Kind::Conflict, message).because(conflict))
+                }
                 Err(conflict) if conflict.failed_check().is_some() => {
                     this.conflicts += 1;
                     this.last_conflict = Some(Arc::new(conflict));
@@ -323,6 +330,11 @@ impl Transaction {
             this.reserve(&Part::default(), Duration::ZERO, RELEASE_TIMEOUT).await;
             finished.map(|()| None)
         }
+    }
+
+    /// As [`finish`](Transaction::finish) with `commit`, but a conflict is an error.
+    pub fn commit_once(&self) -> impl Future<Output = Result<()>> + use<> {
+        Transaction { retries: false, ..self.clone() }.finish(true).map_ok(drop)
     }
 
     async fn commit(&self, part: Part) -> Result<()> {

@@ -18,11 +18,14 @@ use crate::types::{Error, Kind, Result};
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_micros(200);
 
-static POOLS: Mutex<Pools> = Mutex::new(Pools { databases: 0, threads: Threads::NotStarted });
+static POOLS: Mutex<Pools> =
+    Mutex::new(Pools { databases: 0, threads: Threads::NotStarted, exiting: false });
 
 struct Pools {
     databases: usize,
     threads: Threads,
+    /// RocksDB's static objects are about to be destroyed.
+    exiting: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -58,6 +61,9 @@ impl InUse {
     pub(super) fn new() -> Result<InUse> {
         check()?;
         let mut pools = pools();
+        if pools.exiting {
+            return Err(Error::new(Kind::Closed, "the process is exiting"));
+        }
         pools.databases += 1;
         if pools.threads == Threads::NotStarted {
             pools.threads = Threads::Running;
@@ -81,6 +87,18 @@ pub(crate) fn check() -> Result<()> {
         Kind::Forked,
         "cannot open a node on disk in a process that was forked while the storage engine was running; close all stores before forking, open them only afterwards, or spawn the process instead",
     ))
+}
+
+/// Creates the pools, without threads.
+pub(crate) fn create_pools() {
+    drop(Env::new());
+}
+
+/// Prevents further opens, and returns whether a database is open.
+pub(crate) fn begin_exit() -> bool {
+    let mut pools = pools();
+    pools.exiting = true;
+    pools.databases > 0
 }
 
 /// Must be followed by [`after_fork`] on the same thread, in both processes.

@@ -30,6 +30,7 @@ use prometheus::{Histogram, HistogramOpts, exponential_buckets};
 
 use self::directory::{Directory, LOG, LayoutGuard, SNAPSHOTS, STATE};
 use self::identity::Identity;
+pub(crate) use self::options::has_single_file_state;
 use self::options::{open_state, wal_options};
 use crate::engine::{Engine, Family, MemoryEngine, Ranges, keys};
 use crate::raft::{LogStore, MemoryLog, Staging, Weight};

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use prometheus::Histogram;
 
-use crate::engine::Engine;
+use crate::engine::{Engine, WholeEngine};
 use crate::types::Result;
 use crate::types::config::StorageConfig;
 use crate::wal;
@@ -35,9 +35,18 @@ pub(super) fn wal_options(
     }
 }
 
+/// Whether a build without RocksDB has written this data directory.
+pub(crate) fn has_single_file_state(data_dir: &Path) -> bool {
+    WholeEngine::is_in(&data_dir.join(super::STATE))
+}
+
 #[cfg(feature = "rocksdb")]
 pub(super) fn open_state(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn Engine>> {
     use crate::engine::{BufferedEngine, DiskEngine, RocksOptions};
+    // Up to 0.2.0, a build without RocksDB wrote such directories.
+    if WholeEngine::is_in(dir) {
+        return Ok(Arc::new(WholeEngine::open(dir)?));
+    }
     let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
     let table_bytes = memory_limit / TABLE;
     let options = RocksOptions {
@@ -51,5 +60,27 @@ pub(super) fn open_state(dir: &Path, config: &StorageConfig) -> Result<Arc<dyn E
 
 #[cfg(not(feature = "rocksdb"))]
 pub(super) fn open_state(dir: &Path, _: &StorageConfig) -> Result<Arc<dyn Engine>> {
-    Ok(Arc::new(crate::engine::WholeEngine::open(dir)?))
+    Ok(Arc::new(WholeEngine::open(dir)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::{Batch, Family};
+
+    #[test]
+    fn every_build_opens_a_single_file_state() {
+        let dir = tempfile::tempdir().unwrap();
+        let (state, mut batch) = (dir.path().join(super::super::STATE), Batch::new());
+        assert!(!has_single_file_state(dir.path()));
+        batch.put(Family::Data, "key", "value");
+        let engine = WholeEngine::open(&state).unwrap();
+        engine.write(&batch).and_then(|()| engine.flush()).unwrap();
+
+        let view = open_state(&state, &StorageConfig::default()).unwrap().view().unwrap();
+        assert_eq!(view.get(Family::Data, b"key").unwrap().unwrap(), "value");
+        assert!(has_single_file_state(dir.path()));
+        std::fs::write(state.join("CURRENT"), "").unwrap();
+        assert!(!has_single_file_state(dir.path()));
+    }
 }

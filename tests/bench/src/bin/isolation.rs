@@ -234,7 +234,7 @@ impl Run {
                     while let Some(transaction) = next {
                         transaction.get_many((0..32).map(key).collect()).await?;
                         sleep(Duration::from_millis(200)).await;
-                        next = transaction.commit().await?;
+                        next = transaction.finish(true).await?;
                     }
                 }
                 Caller::Watchers => {

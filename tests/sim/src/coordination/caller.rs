@@ -183,7 +183,7 @@ impl<'a> Caller<'a> {
                 }
             });
         }
-        Ok(Call::Transaction(transaction.commit(), existed))
+        Ok(Call::Transaction(transaction.finish(true), existed))
     }
 
     /// Waits for a write call and records its results.

@@ -199,7 +199,7 @@ impl Prefix {
             transaction.put(bytes(key), bytes(id.to_string()))?;
             ids.push(id);
         }
-        let committed = transaction.commit().wait();
+        let committed = transaction.finish(true).wait();
         for id in ids {
             match &committed {
                 Ok(None) => self.end(id, Ok(None)),

@@ -112,7 +112,7 @@ impl Caller<'_> {
                 self.push(record, Outcome::Aborted);
                 next
             } else {
-                let next = self.wait(transaction.commit(), CANCELLED);
+                let next = self.wait(transaction.finish(true), CANCELLED);
                 let outcome =
                     if matches!(next, Ok(Some(_))) { Outcome::Aborted } else { outcome(&next) };
                 self.finish(record, outcome)?;

@@ -33,7 +33,7 @@ fn round(client: &Client, random: &mut SmallRng) -> Result<bool> {
     }
     let last = rename_to(1);
     thread::sleep(BURST.mul_f64(random.random()));
-    let committed = transaction.commit().wait().map(|retry| retry.is_none());
+    let committed = transaction.finish(true).wait().map(|retry| retry.is_none());
     drop(last.wait());
     Ok(committed? && !found)
 }

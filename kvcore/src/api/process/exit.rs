@@ -1,0 +1,55 @@
+//! Ends the process before RocksDB's static destructors run, where they would crash it. Uses `unsafe`.
+//!
+//! `scripts/rocksdb.sh` removes those destructors, but a dependent crate cannot pass flags to the `rocksdb` crate's own
+//! build. There, an exit with an open database flushes the C streams and ends with its status. Handlers that were
+//! registered after the first open have run by then, and earlier ones are skipped. Only glibc gives a handler the status.
+
+use std::ffi::{c_int, c_void};
+
+#[cfg(feature = "rocksdb")]
+use crate::engine::rocks::threads;
+
+type Handler = extern "C" fn(c_int, *mut c_void);
+
+/// Makes it safe to exit with an open database. Call it before opening one.
+pub(in crate::api) fn watch() {
+    #[cfg(feature = "rocksdb")]
+    if !option_env!("ROCKSDB_LIB_DIR").is_some_and(|dir| dir.contains("-no-destructors")) {
+        extern "C" fn end_if_open(status: c_int, argument: *mut c_void) {
+            if threads::begin_exit() {
+                end(status, argument);
+            }
+        }
+        static WATCHING: std::sync::Once = std::sync::Once::new();
+        WATCHING.call_once(|| {
+            // Handlers run in reverse order, and that of the pools would wait for running compactions.
+            threads::create_pools();
+            register(end_if_open);
+        });
+    }
+}
+
+/// Makes `exit` skip all handlers that are registered so far.
+pub(super) fn skip_earlier_handlers() {
+    register(end);
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn register(handler: Handler) {
+    unsafe extern "C" {
+        fn on_exit(handler: Handler, argument: *mut c_void) -> c_int;
+    }
+    // SAFETY: the handler belongs to this library, which is never unloaded. Nothing can be done if the table is full.
+    unsafe { on_exit(handler, std::ptr::null_mut()) };
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn register(_: Handler) {}
+
+extern "C" fn end(status: c_int, _argument: *mut c_void) {
+    // SAFETY: a null stream means all of them, and `_exit` takes any status.
+    unsafe {
+        libc::fflush(std::ptr::null_mut());
+        libc::_exit(status)
+    }
+}

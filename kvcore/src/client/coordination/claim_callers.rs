@@ -1,0 +1,104 @@
+//! Lets a new claim take over the request of a cancelled one.
+//!
+//! That request waits at the leader for up to a second more. A loop that cancels and repeats its claim, as `select!` does,
+//! would pile up such requests, and each would take a job and return it to the end of the queue.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::oneshot::Sender;
+
+use crate::types::queue::ClaimOptions;
+
+/// Where the task of a claim sends its result.
+pub(in crate::client) struct Caller<T> {
+    /// The queue, and the options that the job depends on.
+    request: (Bytes, Duration, u32, bool),
+    /// `None` once the task is ending.
+    result: Mutex<Option<Sender<T>>>,
+}
+
+impl<T> Caller<T> {
+    /// Whether nobody waits. Once true, it stays true.
+    pub(super) fn has_left(&self) -> bool {
+        let mut result = self.result.lock();
+        result.take_if(|sender| sender.is_closed());
+        result.is_none()
+    }
+
+    /// Returns the value if nobody waits.
+    pub(super) fn send(&self, value: T) -> Result<(), T> {
+        let Some(sender) = self.result.lock().take() else { return Err(value) };
+        sender.send(value)
+    }
+}
+
+/// A client's running claims that have no time limit.
+pub(in crate::client) struct Callers<T>(Mutex<Vec<Weak<Caller<T>>>>);
+
+impl<T> Default for Callers<T> {
+    fn default() -> Self {
+        Callers(Mutex::default())
+    }
+}
+
+impl<T> Callers<T> {
+    /// Gives `sender` to the task of an equal, cancelled claim. If there is none, returns the caller for a new task.
+    pub(super) fn attach(
+        &self,
+        queue: &Bytes,
+        options: ClaimOptions,
+        sender: Sender<T>,
+    ) -> Option<Arc<Caller<T>>> {
+        let ClaimOptions { wait, ttl, max_attempts, manual_renewal } = options;
+        let request = (queue.clone(), ttl, max_attempts, manual_renewal);
+        let new = |request, sender| Arc::new(Caller { request, result: Mutex::new(Some(sender)) });
+        if wait.is_some() {
+            return Some(new(request, sender));
+        }
+        let mut callers = self.0.lock();
+        callers.retain(|caller| caller.strong_count() > 0);
+        for caller in callers.iter().filter_map(Weak::upgrade).filter(|it| it.request == request) {
+            if let Some(cancelled) = caller.result.lock().as_mut().filter(|it| it.is_closed()) {
+                *cancelled = sender;
+                return None;
+            }
+        }
+        let caller = new(request, sender);
+        callers.push(Arc::downgrade(&caller));
+        Some(caller)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot::channel;
+
+    use super::*;
+
+    #[test]
+    fn only_an_equal_cancelled_claim_is_taken_over() {
+        let (callers, usual) = (Callers::default(), ClaimOptions::default());
+        let attach = |queue: &'static str, options| {
+            let (sender, receiver) = channel::<u8>();
+            (callers.attach(&queue.into(), options, sender), receiver)
+        };
+        let (first, waiting) = attach("a", usual);
+        assert!(attach("a", usual).0.is_some());
+        drop(waiting);
+        assert!(attach("b", usual).0.is_some());
+        assert!(attach("a", ClaimOptions { max_attempts: 1, ..usual }).0.is_some());
+        assert!(attach("a", ClaimOptions { wait: Some(Duration::ZERO), ..usual }).0.is_some());
+
+        let (second, mut waiting) = attach("a", usual);
+        assert!(second.is_none());
+        first.unwrap().send(7).unwrap();
+        assert_eq!(waiting.try_recv(), Ok(7));
+
+        let ending = attach("a", usual).0.unwrap();
+        assert!(ending.has_left());
+        assert!(attach("a", usual).0.is_some());
+    }
+}
