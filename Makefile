@@ -38,7 +38,7 @@ HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h incl
 PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
-.PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-packages test-kotlin test-swift \
+.PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-crate test-packages test-kotlin test-swift \
 	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-du bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
@@ -161,7 +161,7 @@ docs: .venv/.docs-tools ## build the manual and the API references into dist/doc
 	@rm -rf dist/docs
 	.venv/bin/python scripts/manual/build.py dist/docs
 	$(ENV) CARGO_BUILD_BUILD_DIR="$$CARGO_TARGET_DIR" RUSTDOCFLAGS="-D warnings" \
-		cargo doc --locked --no-deps -p kvcore --target-dir dist/rustdoc
+		cargo doc --locked --no-deps -p kvcore -p distkv --features distkv/serde --target-dir dist/rustdoc
 	@cp -r dist/rustdoc/doc dist/docs/api/rust
 	@echo "Open file://$$PWD/dist/docs/index.html"
 
@@ -224,7 +224,7 @@ test: setup ## the tests that every change must pass, in every language (each al
 	@$(AT_ONCE) test-compat test-c test-kotlin test-swift
 	@$(SUBMAKE) conformance
 
-test-full: test test-long test-injected test-sanitizers test-install test-polyglot test-deploy test-rollout test-frameworks test-browser compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, deployment, frameworks, the status page, compatibility
+test-full: test test-long test-injected test-sanitizers test-install test-crate test-polyglot test-deploy test-rollout test-frameworks test-browser compat ## all tests: also long fault scenarios, injected bugs, valgrind and sanitizers, clean installs, deployment, frameworks, the status page, compatibility
 
 # The tests of whole clusters start what was built, not a second, unoptimized build of it. The
 # extension module has nothing for cargo to test: Python tests it. Always the same packages: others would
@@ -326,6 +326,9 @@ test-install: build kotlin-if-available $(SWIFT)
 	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh --install; fi
 	scripts/test-swift.sh --install
 
+test-crate: setup ## verify the Rust packages, and build HEAD offline in a vendored project
+	scripts/test-crate.sh
+
 test-kotlin: $(BINARY) kotlin-if-available
 	@if $(HAS_KOTLIN); then scripts/test-kotlin.sh; fi
 
@@ -338,7 +341,7 @@ test-swift: $(BINARY) $(SWIFT)
 test-polyglot: build $(POLYGLOT)
 	$(PYTEST) examples/polyglot
 
-$(CONFORMANCE): $(CORE) tests/conformance/Cargo.toml $(call sources,tests/conformance/src) | setup
+$(CONFORMANCE): $(CORE) tests/conformance/Cargo.toml $(call sources,bindings/rust tests/conformance/src) | setup
 	$(call cached,conformance,$(@D))
 
 compile-conformance:
@@ -487,7 +490,7 @@ bench-django: build ## compare the Django cache with those on SQLite and Redis (
 bench-du: build ## measure the time and accuracy of `distkv du` on 10 million keys (3 minutes, 2 GiB of disk)
 	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/du.py
 
-bench-bindings: build ## measure each binding's call overhead relative to Rust: LANGUAGES="C Python"
+bench-bindings: build ## measure each binding's call overhead relative to the core: LANGUAGES="C Python"
 	$(BENCH) bindings -- $(LANGUAGES)
 
 placement: setup ## compute placement and metadata costs for 10 to 1,000 nodes

@@ -9,6 +9,7 @@
 //! | `core` | function | The call of the core, if it differs |
 //! | `discardable` | function | Callers may ignore the result. Otherwise a JSON result adds `_json` to the C and C++ names |
 //! | `c`, `cpp`, `c_result` | function | The name in C after `distkv_client_`, in C++, or of the output in C, if it differs |
+//! | `rust` | function | The method of `Admin` if its name differs, or `by_hand`, as for every call on data |
 //! | `kotlin_class` | function | The base class of `Client` that declares it. Moving a method breaks compiled programs |
 //! | `swift` | argument | The label, if it differs |
 //! | `core` | record | The name of the core's struct, if it differs |
@@ -61,7 +62,9 @@ struct UpgradeStatus;
 struct BackupInfo;
 
 struct Colocation;
+#[by_hand = "rust"]
 struct QueueStats;
+#[by_hand = "rust"]
 struct DeadJob;
 
 // --- Counters and prefixes ---
@@ -82,6 +85,7 @@ struct DeadJob;
 #[core = "increment_with(key, by, ttl, options)"]
 #[since = "4"]
 #[discardable]
+#[rust = "by_hand"]
 fn increment(#[swift = "_"] key: Key, by: Step, ttl: TtlOptions, options: TtlWriteOptions) -> i64 {}
 
 /// Returns the number of keys with a prefix; with an empty one, of all keys. Like a scan, it does not read from a single
@@ -91,6 +95,7 @@ fn increment(#[swift = "_"] key: Key, by: Step, ttl: TtlOptions, options: TtlWri
 /// >>> db.count("user/"), db.count()
 /// (2, 3)
 #[since = "4"]
+#[rust = "by_hand"]
 fn count(prefix: OptionalPrefix, options: ReadOptions) -> u64 {}
 
 /// Deletes the keys with a prefix and returns their number. It is not atomic: after a failure, some may be deleted. The
@@ -105,6 +110,7 @@ fn count(prefix: OptionalPrefix, options: ReadOptions) -> u64 {}
 #[since = "4"]
 #[discardable]
 #[cpp = "erase_prefix"]
+#[rust = "by_hand"]
 fn delete_prefix(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
 
 /// Deletes the keys with a prefix, except those of locks and elections, and returns their number. It is not atomic. The
@@ -114,6 +120,7 @@ fn delete_prefix(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteO
 #[since = "10"]
 #[discardable]
 #[cpp = "erase_prefix_keeping_locks"]
+#[rust = "by_hand"]
 fn delete_prefix_keeping_locks(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
 
 // --- Key groups ---
@@ -144,25 +151,30 @@ fn colocations(options: Timeout) -> Vec<Colocation> {}
 #[since = "11"]
 #[discardable]
 #[c_result = "id"]
+#[rust = "by_hand"]
 fn enqueue(#[swift = "_"] queue: QueueName, #[swift = "_"] value: Value, delay: Delay, options: WriteOptions) -> String {}
 
 /// Counts the jobs of a queue, at a cost that does not depend on their number.
 #[since = "11"]
+#[rust = "by_hand"]
 fn queue_stats(#[swift = "_"] queue: QueueName, options: Timeout) -> QueueStats {}
 
 /// Returns the oldest `limit` jobs of a queue's dead-letter list. `Kind::InvalidArgument` for a limit above 1,000.
 #[since = "11"]
+#[rust = "by_hand"]
 fn dead_jobs(#[swift = "_"] queue: QueueName, limit: Limit, options: Timeout) -> Vec<DeadJob> {}
 
 /// Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in that list.
 #[since = "11"]
 #[discardable]
+#[rust = "by_hand"]
 fn requeue_job(#[swift = "_"] queue: QueueName, id: JobId, options: WriteOptions) -> bool {}
 
 /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
 #[since = "11"]
 #[discardable]
 #[cpp = "erase_job"]
+#[rust = "by_hand"]
 fn delete_job(#[swift = "_"] queue: QueueName, id: JobId, options: WriteOptions) -> bool {}
 
 // --- Status and membership ---
@@ -251,6 +263,7 @@ fn tune(change: Retune, options: Timeout) -> Tuning {}
 ///
 /// >>> problems = db.health().problems
 #[since = "9"]
+#[rust = "by_hand"]
 fn health(options: Timeout) -> Problems {}
 
 /// Succeeds only if the cluster is healthy: every member answers and every replica is up to date. Warnings do not count.
@@ -259,6 +272,7 @@ fn health(options: Timeout) -> Problems {}
 #[since = "13"]
 #[c = "health"]
 #[cpp = "health"]
+#[rust = "health"]
 fn require_healthy(options: Timeout) {}
 
 /// Returns the cluster's problems, and warnings of risks that do not make it unhealthy, such as an expiring certificate.
@@ -279,6 +293,7 @@ fn health_report(options: Timeout) -> HealthReport {}
 /// >>> bool(verdict), verdict.problems[0]
 /// (False, 'the metadata group would have no quorum')
 #[since = "9"]
+#[rust = "by_hand"]
 fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Problems {}
 
 /// Succeeds only if the member with this id may be stopped now: every partition and the metadata group keep a quorum
@@ -288,6 +303,7 @@ fn ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) -> Problems {}
 #[since = "13"]
 #[c = "ok_to_stop"]
 #[cpp = "ok_to_stop"]
+#[rust = "ok_to_stop"]
 fn require_ok_to_stop(#[swift = "_"] node: NodeId, options: Timeout) {}
 
 /// Returns the cluster's feature level, and the highest level that each member supports. For administrators only.

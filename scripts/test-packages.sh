@@ -56,7 +56,8 @@ try_jar() { # JAR
 
 try_dependency() {
     cargo init --quiet --vcs none --name quickstart
-    cargo add --quiet kvcore --git "$repository" --rev "$commit"
+    cargo add --quiet distkv --git "$repository" --rev "$commit"
+    cargo add --quiet tokio --features macros,rt-multi-thread
     awk 'on && /^```$/ { exit } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
     cargo run --quiet >output
     grep -q Vienna output

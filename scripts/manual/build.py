@@ -12,7 +12,7 @@ from sphinx.cmd.build import build_main
 HERE = Path(__file__).resolve().parent
 RUST = """# Rust API reference
 
-Open <a href="rust/kvcore/api/index.html"><code>kvcore::api</code></a> in rustdoc, which has its own search.
+Open <a href="rust/distkv/index.html"><code>distkv</code></a> in rustdoc, which has its own search.
 See [the guide](../rust.md) for an introduction.
 """
 

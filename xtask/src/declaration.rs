@@ -22,6 +22,8 @@ pub struct Call {
     pub name: String,
     pub c_name: String,
     pub cpp_name: String,
+    /// The method of `Admin`; `None` if the Rust crate has the call elsewhere.
+    rust_name: Option<String>,
     kotlin_class: String,
     since: u32,
     doc: String,
@@ -84,7 +86,7 @@ pub fn parse(tree: &Tree, text: &str) -> Result<Api> {
 }
 
 fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
-    let known = ["since", "core", "discardable", "c", "cpp", "c_result", "kotlin_class"];
+    let known = ["since", "core", "discardable", "c", "cpp", "rust", "c_result", "kotlin_class"];
     let mut given = attributes(&item.attrs, &known)?;
     let since = given
         .get("since")
@@ -141,6 +143,7 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
     Ok(Call {
         c_name: format!("distkv_client_{c_name}"),
         cpp_name: given.remove("cpp").unwrap_or(format!("{name}{suffix}")),
+        rust_name: Some(given.remove("rust").unwrap_or(name.clone())).filter(|it| it != "by_hand"),
         kotlin_class: given.remove("kotlin_class").unwrap_or("Client".into()),
         core: given.remove("core").unwrap_or(format!("{name}({})", names.join(", "))),
         doc: prose.unwrap_or(&doc).into(),
@@ -176,8 +179,11 @@ fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Re
     let fields = found.fields.iter().map(|one| field(one, types)).collect::<Result<_>>()?;
     types.add_record(&name, &core);
     let by_hand = given.remove("by_hand").unwrap_or_default();
-    if !by_hand.split_whitespace().all(|layer| ["python", "uniffi", "swift"].contains(&layer)) {
-        return Err("`by_hand` can only list python, uniffi and swift".into());
+    if !by_hand
+        .split_whitespace()
+        .all(|layer| ["python", "rust", "uniffi", "swift"].contains(&layer))
+    {
+        return Err("`by_hand` can only list python, rust, uniffi and swift".into());
     }
     Ok(Record { name, core, doc: doc(&found.attrs), by_hand, fields })
 }

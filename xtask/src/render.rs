@@ -19,6 +19,7 @@ const FILES: &[(&str, &str)] = &[
     ("python_aio", "python/distkv/_aio_calls.py"),
     ("python_records", "python/distkv/_reports.py"),
     ("python_stub", "python/distkv/_native.pyi"),
+    ("rust", "bindings/rust/src/admin/calls.rs"),
     ("uniffi", "bindings/uniffi/src/calls.rs"),
     ("swift", "bindings/uniffi/swift/Sources/Distkv/Calls.swift"),
     ("java_options", "bindings/uniffi/kotlin/src/main/kotlin/io/distkv/java/Options.kt"),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::Result;
 use crate::source::type_name;
 
-pub const LAYERS: &str = "c c_doc cpp cpp_options pyo3 python keywords uniffi kotlin swift rust_test c_test cpp_test swift_test";
+pub const LAYERS: &str = "c c_doc cpp cpp_options pyo3 python keywords uniffi kotlin swift rust rust_test c_test cpp_test swift_test";
 
 /// Text by the name of a layer or property.
 pub type Row = BTreeMap<String, String>;
@@ -65,7 +65,7 @@ impl Types {
 
     /// Makes a record known by its own name and by the core's.
     pub fn add_record(&mut self, name: &str, core: &str) {
-        let row = ["python", "uniffi", "kotlin", "swift", "record"]
+        let row = ["python", "rust", "uniffi", "kotlin", "swift", "record"]
             .map(|key| (key.to_owned(), name.to_owned()));
         self.values.insert(core.into(), row.clone().into());
         self.values.insert(name.into(), row.into());

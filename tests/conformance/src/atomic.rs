@@ -1,16 +1,17 @@
 //! The script operations `commit` and `transact`.
 
-use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use kvcore::api::{self, CallOptions, Client, Expiry, ScanOptions, Transaction};
+use distkv::call::{Commit, Transact, TxIncrement, TxScan};
+use distkv::{Db, Error, Result, Transaction};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::call::{Call, Outcome, value};
+use crate::call::{Call, Outcome, With, value};
 use crate::coordination::Handles;
 use crate::value::{Data, shown};
-use crate::verb::{changed, ttl_options, within};
+use crate::verb::{changed, pair, values};
 
 /// The operations of a client that need feature level 3.
 #[derive(Debug, Deserialize)]
@@ -66,18 +67,14 @@ pub enum Write {
 }
 
 impl Write {
-    fn resolve(self, handles: &Handles) -> api::Result<(api::Change, Expiry)> {
-        let put = |key: Data, value: Data| api::Change::Put { key: key.0, value: value.0 };
+    fn resolve(self, handles: &Handles) -> Result<distkv::Write> {
+        let put = distkv::Write::put;
         Ok(match self {
-            Write::Put(key, value) => (put(key, value), Expiry::Never),
-            Write::PutTtl(key, value, ms) => {
-                (put(key, value), Expiry::After(Duration::from_millis(ms)))
-            }
-            Write::PutLease(key, value, lease) => {
-                (put(key, value), Expiry::Lease(handles.lease(&lease)?.id()))
-            }
-            Write::PutKeep(key, value) => (put(key, value), Expiry::Keep),
-            Write::Delete(key) => (api::Change::Delete { key: key.0 }, Expiry::Never),
+            Write::Put(key, value) => put(key, value),
+            Write::PutTtl(key, value, ms) => put(key, value).ttl(Duration::from_millis(ms)),
+            Write::PutLease(key, value, lease) => put(key, value).lease(&handles.lease(&lease)?),
+            Write::PutKeep(key, value) => put(key, value).keep_ttl(),
+            Write::Delete(key) => distkv::Write::delete(key),
         })
     }
 }
@@ -124,12 +121,13 @@ pub struct Range {
 
 /// Why a transaction's function failed.
 enum Failure {
-    Library(api::Error),
-    Raised,
+    Library(Error),
+    /// With the reads before it.
+    Raised(Vec<Value>),
 }
 
-impl From<api::Error> for Failure {
-    fn from(error: api::Error) -> Failure {
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
         Failure::Library(error)
     }
 }
@@ -139,126 +137,107 @@ impl Atomic {
     ///
     /// # Errors
     /// `Internal` for an unknown handle.
-    pub fn begin(self, client: &Client, handles: &Handles) -> api::Result<Call> {
+    pub fn begin(self, db: &Db, handles: &Handles) -> Result<Call> {
         Ok(match self {
             Atomic::Commit { checks, writes, fence, timeout_ms } => {
-                let checks = checks.into_iter().map(|check| check.0.into()).collect();
                 let writes = writes.into_iter().map(|write| write.0.resolve(handles));
-                let (writes, fence) = (writes.collect::<api::Result<_>>()?, handles.fence(fence)?);
-                Call::of(client.commit_with(checks, writes, fence, within(timeout_ms)), |results| {
-                    value(results.into_iter().map(changed).collect::<Vec<_>>())
-                })
+                let commit = db
+                    .commit(writes.collect::<Result<Vec<_>>>()?)
+                    .with(handles.fence(fence)?, Commit::fence)
+                    .ms(timeout_ms, Commit::timeout);
+                Call::of(checks.into_iter().fold(commit, add_check), changed)
             }
             Atomic::Transact { body, timeout_ms } => {
-                let (client, handles) = (client.clone(), handles.clone());
-                Call::blocking(move || transact(&client, &handles, &body, within(timeout_ms)))
+                let (db, handles) = (db.clone(), handles.clone());
+                Call::blocking(move || transact(&db, &handles, &body, timeout_ms))
             }
         })
     }
 }
 
+fn add_check(commit: Commit, check: Tagged<Check>) -> Commit {
+    match check.0 {
+        Check::Revision(key, revision) => commit.if_revision(key, revision),
+        Check::Absent(key) => commit.if_absent(key),
+        Check::Range(start, end) => commit.if_no_others_between(start, end),
+        Check::Prefix(prefix) => commit.if_no_others(prefix),
+    }
+}
+
 fn transact(
-    client: &Client,
+    db: &Db,
     handles: &Handles,
     body: &[Tagged<Action>],
-    options: CallOptions,
-) -> api::Result<Outcome> {
-    let (attempts, reads) = (Cell::new(0_u32), RefCell::new(Vec::new()));
-    let function = |tx: &Transaction| -> Result<(), Failure> {
-        attempts.set(attempts.get() + 1);
-        reads.take();
+    timeout_ms: Option<u64>,
+) -> Result<Outcome> {
+    let attempts = AtomicU32::new(0);
+    let call = db.try_transact(async |tx| {
+        let (first, mut reads) = (attempts.fetch_add(1, Ordering::Relaxed) == 0, Vec::new());
         for action in body {
-            let read = action.0.run(client, handles, tx, attempts.get() == 1)?;
-            reads.borrow_mut().extend(read);
+            action.0.run(db, handles, &tx, first, &mut reads).await?;
         }
-        Ok(())
-    };
-    let raised = match client.transact(function, options) {
-        Ok(()) => false,
-        Err(Failure::Raised) => true,
+        Ok(reads)
+    });
+    let (raised, reads) = match call.ms(timeout_ms, Transact::timeout).wait() {
+        Ok(reads) => (false, reads),
+        Err(Failure::Raised(reads)) => (true, reads),
         Err(Failure::Library(error)) => return Err(error),
     };
-    value(json!({ "attempts": attempts.get(), "raised": raised, "reads": reads.take() }))
+    value(json!({ "attempts": attempts.into_inner(), "raised": raised, "reads": reads }))
 }
 
 impl Action {
-    /// Returns the action's entry in `reads`, if it has one.
-    fn run(
+    async fn run(
         &self,
-        client: &Client,
+        db: &Db,
         handles: &Handles,
         tx: &Transaction,
         first: bool,
-    ) -> Result<Option<Value>, Failure> {
+        reads: &mut Vec<Value>,
+    ) -> Result<(), Failure> {
+        let ms = |ms: &u64| Duration::from_millis(*ms);
         match self {
-            Action::Get(key) => {
-                let found = tx.get(key.0.clone()).wait()?;
-                return Ok(Some(json!(found.as_deref().map(shown))));
+            Action::Get(key) => reads.push(json!(tx.get(key).await?.as_deref().map(shown))),
+            Action::GetMany(keys) => reads.push(values(&tx.get_many(keys).await?)),
+            Action::Scan(range) => {
+                let pairs = range.scan(tx).await?;
+                reads.push(pairs.iter().map(|it| pair(&it.0, &it.1, range.keys_only)).collect());
             }
-            Action::GetMany(keys) => {
-                let found = tx.get_many(keys.iter().map(|key| key.0.clone()).collect()).wait()?;
-                return Ok(Some(
-                    found.iter().map(|one| json!(one.as_deref().map(shown))).collect(),
-                ));
-            }
-            Action::Scan(range) => return Ok(Some(range.scan(tx)?)),
-            Action::Put(key, value) => tx.put(key.0.clone(), value.0.clone())?,
-            Action::Delete(key) => tx.delete(key.0.clone())?,
-            Action::PutTtl(key, value, ms) => {
-                let expiry = Expiry::After(Duration::from_millis(*ms));
-                tx.put_with(key.0.clone(), value.0.clone(), expiry)?;
-            }
+            Action::Put(key, value) => tx.put(key, value).await?,
+            Action::Delete(key) => tx.delete(key).await?,
+            Action::PutTtl(key, value, ttl) => tx.put(key, value).ttl(ms(ttl)).await?,
             Action::PutLease(key, value, lease) => {
-                let expiry = Expiry::Lease(handles.lease(lease)?.id());
-                tx.put_with(key.0.clone(), value.0.clone(), expiry)?;
+                tx.put(key, value).lease(&handles.lease(lease)?).await?
             }
-            Action::PutKeep(key, value) => {
-                tx.put_with(key.0.clone(), value.0.clone(), Expiry::Keep)?
+            Action::PutKeep(key, value) => tx.put(key, value).keep_ttl().await?,
+            Action::Increment(key, by, TtlArguments { ttl_ms, keep_ttl }) => {
+                let sum = tx
+                    .increment(key, *by)
+                    .ms(*ttl_ms, TxIncrement::ttl)
+                    .flag(*keep_ttl == Some(true), TxIncrement::keep_ttl)
+                    .flag(*keep_ttl == Some(false), TxIncrement::clear_ttl);
+                reads.push(sum.await?.into());
             }
-            Action::Increment(key, by, ttl) => {
-                let sum = tx.increment(key.0.clone(), *by, ttl_options(ttl.ttl_ms, ttl.keep_ttl));
-                return Ok(Some(json!(sum.wait()?)));
+            Action::Fence(lock) => tx.fence(&handles.lock(lock)?).await?,
+            Action::Enqueue(queue, value, delay) => {
+                reads.push(tx.enqueue(queue, value).delay(ms(delay)).await?.into())
             }
-            Action::Fence(lock) => tx.fence(handles.lock(lock)?.fence())?,
-            Action::Enqueue(queue, value, ms) => {
-                let id =
-                    tx.enqueue(queue.0.clone(), value.0.clone(), Duration::from_millis(*ms))?;
-                return Ok(Some(json!(id)));
-            }
-            Action::Ack(job) => tx.ack(&handles.job(job)?)?,
-            Action::Interfere(key, value) if first => {
-                client.put(key.0.clone(), value.0.clone(), CallOptions::default()).wait()?;
-            }
+            Action::Ack(job) => tx.ack(&handles.job(job)?).await?,
+            Action::Interfere(key, value) if first => _ = db.put(key, value).await?,
             Action::Interfere(..) => {}
-            Action::Raise => return Err(Failure::Raised),
+            Action::Raise => return Err(Failure::Raised(std::mem::take(reads))),
         }
-        Ok(None)
+        Ok(())
     }
 }
 
 impl Range {
-    fn scan(&self, tx: &Transaction) -> api::Result<Value> {
-        let Range { reverse, limit, keys_only, .. } = *self;
-        let [prefix, start, end] =
-            [&self.prefix, &self.start, &self.end].map(|key| key.as_ref().map(|key| key.0.clone()));
-        let options =
-            ScanOptions { prefix, start, end, reverse, limit, keys_only, ..ScanOptions::default() };
-        let pairs = tx.scan(options).wait()?;
-        let entries = pairs.iter().map(|(key, value)| match keys_only {
-            true => shown(key),
-            false => json!([shown(key), shown(value)]),
-        });
-        Ok(entries.collect())
-    }
-}
-
-impl From<Check> for api::Check {
-    fn from(check: Check) -> api::Check {
-        match check {
-            Check::Revision(key, revision) => api::Check::revision(key.0, revision),
-            Check::Absent(key) => api::Check::absent(key.0),
-            Check::Range(start, end) => api::Check::range(start.0, end.map(|end| end.0)),
-            Check::Prefix(prefix) => api::Check::prefix(prefix.0),
-        }
+    fn scan(&self, tx: &Transaction) -> TxScan {
+        tx.scan(self.prefix.clone().unwrap_or_default())
+            .with(self.start.as_ref(), TxScan::start)
+            .with(self.end.as_ref(), TxScan::end)
+            .flag(self.reverse, TxScan::reverse)
+            .with(self.limit, TxScan::limit)
+            .flag(self.keys_only, TxScan::keys_only)
     }
 }

@@ -1,68 +1,40 @@
 //! A call in flight, with any result type.
 
-use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use kvcore::api::{Client, Error, Kind, Node, Op, Result, Scan};
-use serde_json::{Value, json};
+use distkv::{Db, Error, Kind, Result};
+use serde_json::Value;
 
-use crate::value::shown;
-
-/// What a call came to.
+/// The result of a call.
 pub enum Outcome {
     /// A result, to be compared.
     Value(Value),
-    /// A node, to be given a name.
-    Node(Node),
+    /// A store with a node, to be given a name.
+    Node(Db),
     /// A client, to be given a name.
-    Client(Client),
+    Client(Db),
 }
 
 /// A call that has begun.
-pub struct Call {
-    wait: Box<dyn FnOnce() -> Result<Outcome> + Send>,
-    cancel: Box<dyn Fn() + Send>,
-}
+pub struct Call(Box<dyn FnOnce() -> Result<Outcome> + Send>);
 
 impl Call {
-    /// An operation, and what its result is to a script.
+    /// Starts a future. `show` converts its result for the script.
     pub fn of<T: Send + 'static>(
-        op: Op<T>,
+        mut future: impl Future<Output = Result<T>> + Unpin + Send + 'static,
         show: impl FnOnce(T) -> Result<Outcome> + Send + 'static,
     ) -> Call {
-        let op = Arc::new(op);
-        let same = Arc::clone(&op);
-        let wait = move || match op.wait_for(Duration::MAX) {
-            Some(result) => show(result?),
-            None => Err(Error::internal("a call took a year")),
-        };
-        Call { wait: Box::new(wait), cancel: Box::new(move || same.cancel()) }
-    }
-
-    /// Something that is done by whoever waits for it.
-    pub fn blocking(work: impl FnOnce() -> Result<Outcome> + Send + 'static) -> Call {
-        Call { wait: Box::new(work), cancel: Box::new(|| ()) }
-    }
-
-    /// The pairs, or keys, of a running scan: all of them, or as many as are to be taken.
-    pub fn scan(scan: Result<Scan>, keys_only: bool, take: Option<usize>) -> Call {
-        Call::blocking(move || {
-            let (scan, take) = (scan?, take.unwrap_or(usize::MAX));
-            let mut taken = Vec::new();
-            while taken.len() < take {
-                let pairs = scan.next().wait()?;
-                if pairs.is_empty() {
-                    break;
-                }
-                taken.extend(pairs.into_iter().take(take - taken.len()).map(
-                    |pair| match keys_only {
-                        true => shown(&pair.key),
-                        false => json!([shown(&pair.key), shown(&pair.value)]),
-                    },
-                ));
-            }
-            Ok(Outcome::Value(taken.into()))
+        let first = std::pin::pin!(&mut future).poll(&mut Context::from_waker(Waker::noop()));
+        Call::blocking(move || match first {
+            Poll::Ready(result) => show(result?),
+            Poll::Pending => show(pollster::block_on(future)?),
         })
+    }
+
+    /// Work that runs when the call is waited for.
+    pub fn blocking(work: impl FnOnce() -> Result<Outcome> + Send + 'static) -> Call {
+        Call(Box::new(work))
     }
 
     /// Waits for the result.
@@ -70,14 +42,34 @@ impl Call {
     /// # Errors
     /// The call's own.
     pub fn wait(self) -> Result<Outcome> {
-        (self.wait)()
+        (self.0)()
     }
 
-    /// Cancels it, unless it is over.
-    pub fn cancel(&self) {
-        (self.cancel)();
+    /// Drops its future.
+    pub fn cancel(&mut self) {
+        *self = Call::blocking(|| Err(Error::new(Kind::Cancelled, "the future was dropped")));
     }
 }
+
+/// Sets an option only if the script gives it, so that the library's defaults are tested.
+pub trait With: Sized {
+    fn with<T>(self, given: Option<T>, set: impl FnOnce(Self, T) -> Self) -> Self {
+        match given {
+            Some(value) => set(self, value),
+            None => self,
+        }
+    }
+
+    fn ms(self, given: Option<u64>, set: impl FnOnce(Self, Duration) -> Self) -> Self {
+        self.with(given.map(Duration::from_millis), set)
+    }
+
+    fn flag(self, given: bool, set: impl FnOnce(Self) -> Self) -> Self {
+        if given { set(self) } else { self }
+    }
+}
+
+impl<T> With for T {}
 
 /// Whatever serializes, as a result.
 ///

@@ -5,16 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use kvcore::api::{
-    CallOptions, ClaimOptions, Client, Error, Expiry, Fence, Job, Lease, LeaseOptions, Lock,
-    LockOptions, Op, Result, Ttl, Watch, WatchOptions,
-};
+use distkv::call::{Acquire, Claim, CreateLease, Delete, OpenWatch, Put, SetTtl};
+use distkv::{Db, Error, Fence, Job, Lease, Lock, Result, Ttl, Watch, raw};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::call::{Call, Outcome, value};
+use crate::call::{Call, Outcome, With, value};
 use crate::value::{Data, shown};
-use crate::verb::within;
 
 /// How long `events` and `wait_lost` wait.
 const WAIT: Duration = Duration::from_secs(10);
@@ -203,7 +200,7 @@ impl Handles {
     /// # Errors
     /// As [`lock`](Handles::lock).
     pub fn fence(&self, name: Option<String>) -> Result<Option<Fence>> {
-        name.map(|name| Ok(self.lock(&name)?.fence())).transpose()
+        name.map(|name| Ok(Fence::from(&self.lock(&name)?))).transpose()
     }
 
     /// Drops every handle, which closes, revokes or releases it.
@@ -212,7 +209,11 @@ impl Handles {
     }
 
     /// Stores the lock that an operation gives, if any; the result is its token.
-    fn keep_lock<T: Into<Option<Lock>> + Send + 'static>(&self, name: String, op: Op<T>) -> Call {
+    fn keep_lock<T: Into<Option<Lock>> + Send + 'static>(
+        &self,
+        name: String,
+        op: Acquire<T>,
+    ) -> Call {
         let handles = self.clone();
         Call::of(op, move |lock| {
             let Some(lock) = lock.into() else { return value(()) };
@@ -222,10 +223,10 @@ impl Handles {
         })
     }
 
-    fn keep_job(&self, name: String, op: Op<Option<Job>>) -> Call {
+    fn keep_job<T: Into<Option<Job>> + Send + 'static>(&self, name: String, op: Claim<T>) -> Call {
         let handles = self.clone();
         Call::of(op, move |job| {
-            let Some(job) = job else { return value(()) };
+            let Some(job) = job.into() else { return value(()) };
             handles.named().jobs.insert(name, job.clone());
             value(
                 json!({ "id": job.id(), "value": shown(job.value()), "attempts": job.attempts() }),
@@ -233,7 +234,11 @@ impl Handles {
         })
     }
 
-    fn keep_watch(&self, name: String, op: Op<Watch>) -> Call {
+    fn keep_watch(
+        &self,
+        name: String,
+        op: impl Future<Output = Result<Watch>> + Unpin + Send + 'static,
+    ) -> Call {
         let handles = self.clone();
         Call::of(op, move |watch| {
             handles.named().watches.insert(name, watch);
@@ -242,14 +247,15 @@ impl Handles {
     }
 
     fn events(&self, name: &str, count: usize) -> Result<Outcome> {
-        let watch = find(&self.named().watches, name)?;
+        let Named { watches, cursors, .. } = &mut *self.named();
+        let watch = watches.get_mut(name).ok_or_else(|| unknown(name))?;
         let deadline = Instant::now() + WAIT;
         let mut events = Vec::new();
         while events.len() < count {
-            let event = watch.recv_timeout(deadline.saturating_duration_since(Instant::now()))?;
+            let event = watch.wait_for(deadline.saturating_duration_since(Instant::now()));
             let late = || Error::internal("too few events in time").with("events", events.len());
-            let event = event.ok_or_else(late)?;
-            self.named().cursors.insert(name.to_owned(), event.cursor());
+            let event = event.ok_or_else(late)??;
+            cursors.insert(name.to_owned(), event.cursor());
             events.push(event);
         }
         events.sort_by(|a, b| a.key.cmp(&b.key));
@@ -260,24 +266,41 @@ impl Handles {
     }
 }
 
-fn lock_options(label: Option<String>, manual_renewal: bool) -> LockOptions {
-    let mut options = LockOptions::default();
-    options.label = label;
-    options.manual_renewal = manual_renewal;
-    options
+fn lock_options<T>(
+    call: Acquire<T>,
+    ttl_ms: u64,
+    label: Option<String>,
+    manual: bool,
+) -> Acquire<T> {
+    call.ttl(Duration::from_millis(ttl_ms))
+        .with(label, Acquire::label)
+        .flag(manual, Acquire::manual_renewal)
+}
+
+fn claim_options<T>(
+    call: Claim<T>,
+    (ttl_ms, attempts, manual): (Option<u64>, Option<u32>, bool),
+) -> Claim<T> {
+    call.ms(ttl_ms, Claim::ttl)
+        .with(attempts, Claim::max_attempts)
+        .flag(manual, Claim::manual_renewal)
+}
+
+fn unknown(name: &str) -> Error {
+    Error::internal("unknown handle").with("handle", name)
 }
 
 fn find<T: Clone>(named: &BTreeMap<String, T>, name: &str) -> Result<T> {
-    named.get(name).cloned().ok_or_else(|| Error::internal("unknown handle").with("handle", name))
+    named.get(name).cloned().ok_or_else(|| unknown(name))
 }
 
 impl Coordination {
     /// Begins the call.
     ///
     /// # Errors
-    /// `Internal` for an unknown handle; `InvalidArgument` for a put with both a TTL and a lease.
-    pub fn begin(self, client: &Client, handles: &Handles) -> Result<Call> {
-        let (ms, defaults) = (Duration::from_millis, CallOptions::default());
+    /// `Internal` for an unknown handle.
+    pub fn begin(self, db: &Db, handles: &Handles) -> Result<Call> {
+        let ms = Duration::from_millis;
         let shared = handles.clone();
         Ok(match self {
             Self::Put {
@@ -291,35 +314,34 @@ impl Coordination {
                 fence,
                 timeout_ms,
             } => {
-                let options = CallOptions { if_revision, if_absent, ..within(timeout_ms) };
                 let lease = lease.map(|name| handles.lease(&name)).transpose()?;
-                let expiry = Expiry::new(ttl_ms.map(ms), lease.map(|lease| lease.id()))?
-                    .keeping(keep_ttl)?;
-                let op = match (expiry, handles.fence(fence)?) {
-                    (Expiry::Never, None) => client.put(key.0, new.0, options),
-                    (_, fence) => client.put_with(key.0, new.0, expiry, fence, options),
-                };
-                Call::of(op, value)
+                let put = db
+                    .put(key, new)
+                    .with(if_revision, Put::if_revision)
+                    .flag(if_absent, Put::if_absent)
+                    .ms(ttl_ms, Put::ttl)
+                    .with(lease.as_ref(), Put::lease)
+                    .flag(keep_ttl, Put::keep_ttl)
+                    .with(handles.fence(fence)?, Put::fence)
+                    .ms(timeout_ms, Put::timeout);
+                Call::of(put, value)
             }
             Self::Delete { key, if_revision, fence, timeout_ms } => {
-                let options = CallOptions { if_revision, ..within(timeout_ms) };
-                let op = match handles.fence(fence)? {
-                    None => client.delete(key.0, options),
-                    fence => client.delete_with(key.0, fence, options),
-                };
-                Call::of(op, value)
+                let delete = db
+                    .delete(key)
+                    .with(if_revision, Delete::if_revision)
+                    .with(handles.fence(fence)?, Delete::fence)
+                    .ms(timeout_ms, Delete::timeout);
+                Call::of(delete, value)
             }
-            Self::Ttl { key } => {
-                Call::of(client.ttl(key.0, defaults), |found| value(found.as_ref().map(ttl)))
-            }
+            Self::Ttl { key } => Call::of(db.ttl(key), |found| value(found.as_ref().map(ttl))),
             Self::SetTtl { key, ttl_ms, if_revision } => {
-                let options = CallOptions { if_revision, ..defaults };
-                Call::of(client.set_ttl(key.0, ttl_ms.map(ms), options), value)
+                let set = db.set_ttl(key, ttl_ms.map(ms)).with(if_revision, SetTtl::if_revision);
+                Call::of(set, value)
             }
             Self::Lease { handle, ttl_ms, manual_renewal } => {
-                let mut options = LeaseOptions::default();
-                options.manual_renewal = manual_renewal;
-                Call::of(client.lease_with(ms(ttl_ms), options), move |lease| {
+                let create = db.lease(ms(ttl_ms)).flag(manual_renewal, CreateLease::manual_renewal);
+                Call::of(create, move |lease| {
                     shared.named().leases.insert(handle, lease);
                     value(())
                 })
@@ -329,61 +351,63 @@ impl Coordination {
                 Call::of(handles.held(&handle, Lease::renew, Lock::renew, Job::renew)?, value)
             }
             Self::Lock { handle, name, ttl_ms, wait_ms, label, manual_renewal } => {
-                let options = lock_options(label, manual_renewal);
-                let op = client.lock_with(name.0, ms(ttl_ms), wait_ms.map(ms), options);
-                handles.keep_lock(handle, op)
+                let lock = lock_options(db.lock(name), ttl_ms, label, manual_renewal);
+                handles.keep_lock(handle, lock.ms(wait_ms, Acquire::timeout))
             }
             Self::TryLock { handle, name, ttl_ms, label, manual_renewal } => {
-                let options = lock_options(label, manual_renewal);
-                handles.keep_lock(handle, client.try_lock_with(name.0, ms(ttl_ms), options))
+                let lock = lock_options(db.try_lock(name), ttl_ms, label, manual_renewal);
+                handles.keep_lock(handle, lock)
             }
             Self::Campaign { handle, name, value, ttl_ms, wait_ms, manual_renewal } => {
-                let options = lock_options(None, manual_renewal);
-                let op =
-                    client.campaign_with(name.0, value.0, ms(ttl_ms), wait_ms.map(ms), options);
-                handles.keep_lock(handle, op)
+                let lock = lock_options(db.campaign(name, value), ttl_ms, None, manual_renewal);
+                handles.keep_lock(handle, lock.ms(wait_ms, Acquire::timeout))
             }
-            Self::Leader { name } => Call::of(client.leader(name.0, defaults), |found| {
-                value(found.map(|entry| shown(&entry.value)))
-            }),
+            Self::Leader { name } => {
+                Call::of(db.leader(name), |found| value(found.map(|entry| shown(&entry.value))))
+            }
             Self::Release { handle } => Call::of(handles.lock(&handle)?.release(), value),
             Self::IsLost { handle } => {
                 let lost = handles.held(&handle, Lease::is_lost, Lock::is_lost, Job::is_lost)?;
                 Call::blocking(move || value(lost))
             }
             Self::WaitLost { handle } => {
-                let op = handles.held(&handle, Lease::lost, Lock::lost, Job::lost)?;
+                let mut op = handles.held(&handle, Lease::lost, Lock::lost, Job::lost)?;
                 let late = || Err(Error::internal("it was not lost in time"));
                 Call::blocking(move || op.wait_for(WAIT).unwrap_or_else(late).and_then(value))
             }
             Self::Watch { handle, key, prefix, initial, mark_synced, cursor, cursor_of } => {
                 let saved = cursor_of.map(|name| find(&handles.named().cursors, &name));
-                let mut options = WatchOptions::default();
-                options.key = key.map(|key| key.0);
-                options.prefix = prefix.map(|prefix| prefix.0);
-                options.initial = initial;
-                options.mark_synced = mark_synced;
-                options.cursor = saved.transpose()?.or(cursor);
-                handles.keep_watch(handle, client.watch(options))
+                let watch = match (key, prefix) {
+                    (Some(key), None) => db.watch(key),
+                    (None, Some(prefix)) => db.watch_prefix(prefix),
+                    // Only the layer below can express this mistake.
+                    (key, prefix) => {
+                        let mut options = raw::WatchOptions::default();
+                        [options.key, options.prefix] = [key, prefix].map(|it| Some(it?.0));
+                        return Ok(Call::of(db.raw().watch(options), |_| value(())));
+                    }
+                };
+                let watch = watch
+                    .flag(initial, OpenWatch::initial)
+                    .flag(mark_synced, OpenWatch::mark_synced)
+                    .with(saved.transpose()?.or(cursor), OpenWatch::cursor);
+                handles.keep_watch(handle, watch)
             }
-            Self::Observe { handle, name } => {
-                handles.keep_watch(handle, client.observe(name.0, defaults))
-            }
+            Self::Observe { handle, name } => handles.keep_watch(handle, db.observe(name)),
             Self::Events { handle, count } => Call::blocking(move || shared.events(&handle, count)),
             Self::Claim { handle, queue, wait_ms, ttl_ms, max_attempts, manual_renewal } => {
-                let mut options = ClaimOptions::default();
-                options.wait = wait_ms.map(ms);
-                options.ttl = ttl_ms.map_or(options.ttl, ms);
-                options.max_attempts = max_attempts.unwrap_or(options.max_attempts);
-                options.manual_renewal = manual_renewal;
-                handles.keep_job(handle, client.claim(queue.0, options))
+                let (queue, options) = (db.queue(queue), (ttl_ms, max_attempts, manual_renewal));
+                match wait_ms.map(|wait| queue.try_claim().timeout(ms(wait))) {
+                    Some(claim) => handles.keep_job(handle, claim_options(claim, options)),
+                    None => handles.keep_job(handle, claim_options(queue.claim(), options)),
+                }
             }
             Self::Ack { handle } => Call::of(handles.job(&handle)?.ack(), value),
             Self::Retry { handle, delay_ms } => {
                 Call::of(handles.job(&handle)?.retry(ms(delay_ms)), value)
             }
             Self::Unwatch { handle } => {
-                find(&handles.named().watches, &handle)?.close();
+                handles.named().watches.remove(&handle);
                 Call::blocking(|| value(()))
             }
         })

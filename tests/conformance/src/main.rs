@@ -6,6 +6,7 @@ mod atomic;
 mod call;
 mod coordination;
 mod declared;
+mod queue;
 mod script;
 mod settings;
 mod stage;

@@ -1,10 +1,11 @@
 //! The arguments of the script operation `open`.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use kvcore::api::{Founding, NodeConfig, NodeOptions, StorageConfig};
+use distkv::{Builder, SettingValue};
 use serde::Deserialize;
+
+use crate::call::With;
 
 /// What a node is opened with.
 #[derive(Debug, Deserialize)]
@@ -13,16 +14,13 @@ pub struct Settings {
     listen: Option<String>,
     advertise: Option<String>,
     data_dir: Option<PathBuf>,
-    #[serde(default)]
-    join: Vec<String>,
-    #[serde(default)]
-    bootstrap: bool,
-    #[serde(default)]
-    ephemeral: bool,
-    bootstrap_expect: Option<u16>,
-    feature_level: Option<u8>,
-    partitions: Option<u16>,
-    replication_factor: Option<u8>,
+    join: Option<Vec<String>>,
+    bootstrap: Option<bool>,
+    ephemeral: Option<bool>,
+    bootstrap_expect: Option<u32>,
+    feature_level: Option<u32>,
+    partitions: Option<u32>,
+    replication_factor: Option<u32>,
     vnodes: Option<u32>,
     zone: Option<String>,
     weight: Option<f64>,
@@ -36,42 +34,33 @@ pub struct Settings {
     timeout_ms: Option<u64>,
 }
 
-impl TryFrom<Settings> for NodeOptions {
-    type Error = kvcore::api::Error;
+fn named<T: Into<SettingValue>>(name: &str) -> impl FnOnce(Builder, T) -> Builder {
+    move |builder, value| builder.set(name, value)
+}
 
-    fn try_from(given: Settings) -> kvcore::api::Result<NodeOptions> {
-        let usual = NodeConfig::default();
-        let storage = StorageConfig {
-            memory_limit: given.memory_limit.unwrap_or(usual.storage.memory_limit),
-            log_budget: given.log_budget.unwrap_or(usual.storage.log_budget),
-            disk_reserve: given.disk_reserve.unwrap_or(usual.storage.disk_reserve),
-            snapshot_rate: given.snapshot_rate.unwrap_or(usual.storage.snapshot_rate),
-            compaction_rate: given.compaction_rate.unwrap_or(usual.storage.compaction_rate),
-        };
-        let mut options = NodeOptions::from(NodeConfig {
-            listen: given.listen.unwrap_or(usual.listen),
-            advertise: given.advertise,
-            data_dir: given.data_dir,
-            join: given.join,
-            bootstrap: given.bootstrap,
-            founding: Founding {
-                partitions: given.partitions,
-                replication_factor: given.replication_factor,
-                vnodes: given.vnodes,
-            },
-            zone: given.zone,
-            weight: given.weight.unwrap_or(usual.weight),
-            start_timeout: given.timeout_ms.map_or(usual.start_timeout, Duration::from_millis),
-            storage,
-            timers: kvcore::api::Timers::new(
-                given.heartbeat_interval_ms.map(Duration::from_millis),
-                given.election_timeout_ms.map(Duration::from_millis),
-            )?,
-            ..usual
-        });
-        options.bootstrap_expect = given.bootstrap_expect;
-        options.ephemeral = given.ephemeral;
-        options.feature_level = given.feature_level;
-        Ok(options)
+impl Settings {
+    pub fn builder(self) -> Builder {
+        distkv::builder()
+            .with(self.listen, Builder::listen)
+            .with(self.advertise, Builder::advertise)
+            .with(self.data_dir, Builder::data_dir)
+            .with(self.join, Builder::join)
+            .with(self.ephemeral, Builder::ephemeral)
+            .with(self.bootstrap_expect, Builder::bootstrap_expect)
+            .with(self.bootstrap, named("bootstrap"))
+            .with(self.feature_level, named("feature_level"))
+            .with(self.partitions, named("partitions"))
+            .with(self.replication_factor, named("replication_factor"))
+            .with(self.vnodes, named("vnodes"))
+            .with(self.zone, named("zone"))
+            .with(self.weight, named("weight"))
+            .with(self.memory_limit, named("memory_limit"))
+            .with(self.log_budget, named("log_budget"))
+            .with(self.disk_reserve, named("disk_reserve"))
+            .with(self.snapshot_rate, named("snapshot_rate"))
+            .with(self.compaction_rate, named("compaction_rate"))
+            .ms(self.heartbeat_interval_ms, named("heartbeat_interval"))
+            .ms(self.election_timeout_ms, named("election_timeout"))
+            .ms(self.timeout_ms, named("start_timeout"))
     }
 }

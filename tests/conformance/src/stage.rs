@@ -5,7 +5,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvcore::api::{self, CallOptions, Client, Error, Node, may_wait};
+use distkv::raw::{CallOptions, may_wait};
+use distkv::{Db, Error};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
@@ -14,6 +15,7 @@ use crate::atomic::Atomic;
 use crate::call::{Call, Outcome};
 use crate::coordination::{Coordination, Handles};
 use crate::declared::{self, Declared};
+use crate::queue::OfQueue;
 use crate::script::{Failure, Mode, Place, Script, Step};
 use crate::value::{Saved, compare, resolve};
 use crate::verb::{OfClient, OfNeither, OfNode, client_of, refused};
@@ -48,8 +50,8 @@ pub fn play(script: &Script, mode: Mode) -> Result<(), String> {
 
 struct Stage {
     mode: Mode,
-    nodes: BTreeMap<String, Node>,
-    clients: BTreeMap<String, Client>,
+    nodes: BTreeMap<String, Db>,
+    clients: BTreeMap<String, Db>,
     calls: BTreeMap<String, Call>,
     handles: Handles,
     /// Everything that is to be closed, also what lost its name.
@@ -59,8 +61,8 @@ struct Stage {
 }
 
 enum Opened {
-    Node(Node),
-    Client(Client),
+    Node(Db),
+    Client(Db),
 }
 
 impl Stage {
@@ -69,7 +71,7 @@ impl Stage {
         let options = self.resolved(options)?;
         let node = verb::<OfNeither>("open", options)?.begin().wait().map_err(failed)?;
         self.name("node", node)?;
-        let client = self.nodes.get("node").map(|node| client_of(node, self.mode).wait());
+        let client = self.nodes.get("node").map(|node| client_of(node, self.mode)?.wait());
         let client = client.ok_or("`open` gave no node")?.map_err(failed)?;
         self.name("client", client)?;
         Ok(())
@@ -82,13 +84,9 @@ impl Stage {
             self.opened.into_iter().partition(|one| matches!(one, Opened::Node(_)));
         let mut closed = Ok(());
         for one in clients.into_iter().chain(nodes.into_iter().rev()) {
-            match one {
-                Opened::Client(client) => client.close(),
-                Opened::Node(node) => {
-                    let result = node.close().map_err(|error| format!("at the end: {error:?}"));
-                    closed = closed.and(result);
-                }
-            }
+            let (Opened::Client(db) | Opened::Node(db)) = one;
+            closed =
+                closed.and(db.close().wait().map_err(|error| format!("at the end: {error:?}")));
         }
         closed
     }
@@ -143,20 +141,25 @@ impl Stage {
                 let verb: Coordination = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))
             }
+            "enqueue" | "queue_stats" | "dead_jobs" | "requeue_job" | "delete_job" => {
+                let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
+                let verb: OfQueue = verb(&step.call, arguments)?;
+                self.place(step, move || verb.begin(&client))
+            }
             "finish" => self.calls.remove(&step.on).ok_or_else(|| unknown(&step.on)),
             "cancel" => {
-                self.calls.get(&step.on).ok_or_else(|| unknown(&step.on))?.cancel();
+                self.calls.get_mut(&step.on).ok_or_else(|| unknown(&step.on))?.cancel();
                 Ok(Call::blocking(|| Ok(Outcome::Value(Value::Null))))
             }
             _ => match (self.nodes.get(&step.on), self.clients.get(&step.on)) {
                 (Some(node), _) => {
                     let (verb, node): (OfNode, _) = (verb(&step.call, arguments)?, node.clone());
-                    self.place(step, move || verb.begin(&node, mode))
+                    self.place(step, move || verb.begin(&node, mode).unwrap_or_else(refused))
                 }
                 (None, Some(client)) if declared::NAMES.contains(&step.call.as_str()) => {
                     let (verb, client): (Declared, _) =
                         (verb(&step.call, arguments)?, client.clone());
-                    self.place(step, move || verb.begin(&client).unwrap_or_else(refused))
+                    self.place(step, move || verb.begin(&client.admin()).unwrap_or_else(refused))
                 }
                 (None, Some(client)) => {
                     let (verb, client): (OfClient, _) =
@@ -176,7 +179,7 @@ impl Stage {
     ) -> Result<Call, String> {
         let Some(Place::Callback) = step.inside else { return Ok(begin()) };
         let client = self.clients.get("client").ok_or_else(|| unknown("client"))?;
-        let outer = client.get(Bytes::from_static(b"callback"), CallOptions::default());
+        let outer = client.raw().get(Bytes::from_static(b"callback"), CallOptions::default());
         let (tell, told) = mpsc::channel();
         outer.on_ready(move || {
             // Whoever would hear of it has gone if this fails, and says so.
@@ -186,7 +189,7 @@ impl Stage {
         Ok(Call::blocking(move || told.recv().map_err(|_| lost())?))
     }
 
-    fn judge(&mut self, step: &Step, outcome: api::Result<Outcome>) -> Result<(), String> {
+    fn judge(&mut self, step: &Step, outcome: distkv::Result<Outcome>) -> Result<(), String> {
         match (outcome, &step.gives, &step.fails) {
             (Ok(outcome), Some(expected), None) => {
                 let got = match (outcome, &step.name) {

@@ -15,6 +15,12 @@ pub type Saved = BTreeMap<String, Value>;
 #[serde(try_from = "Form")]
 pub struct Data(pub Bytes);
 
+impl AsRef<[u8]> for Data {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
 enum Form {

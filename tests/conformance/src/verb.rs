@@ -1,16 +1,14 @@
 //! Maps script operations and their arguments to API calls.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
-use kvcore::api::{
-    self, CallOptions, Changed, Client, ClientOptions, Consistency, Entry, Newcomer, Node, Prefer,
-    Rescale, ScanOptions,
-};
+use distkv::admin::{Newcomer, Rescale};
+use distkv::call::{Batch, Call as Timed, DeletePrefix, GetMany, Increment, PutMany, Read, Update};
+use distkv::{Bytes, Changed, Consistency, Db, Entry, Error, Node, Prefer, Result, Scan, Write};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::call::{Call, Outcome, value};
+use crate::call::{Call, Outcome, With, value};
 use crate::script::Mode;
 use crate::settings::Settings;
 use crate::value::{Data, shown};
@@ -21,18 +19,14 @@ use crate::value::{Data, shown};
 pub enum OfClient {
     Get {
         key: Data,
-        #[serde(default)]
-        consistency: Fresh,
-        #[serde(default)]
-        prefer: Who,
+        consistency: Option<Fresh>,
+        prefer: Option<Who>,
         timeout_ms: Option<u64>,
     },
     GetMany {
         keys: Vec<Data>,
-        #[serde(default)]
-        consistency: Fresh,
-        #[serde(default)]
-        prefer: Who,
+        consistency: Option<Fresh>,
+        prefer: Option<Who>,
         timeout_ms: Option<u64>,
     },
     PutMany {
@@ -53,10 +47,8 @@ pub enum OfClient {
         limit: Option<u64>,
         #[serde(default)]
         keys_only: bool,
-        #[serde(default)]
-        consistency: Fresh,
-        #[serde(default)]
-        prefer: Who,
+        consistency: Option<Fresh>,
+        prefer: Option<Who>,
         timeout_ms: Option<u64>,
         take: Option<usize>,
     },
@@ -67,7 +59,48 @@ pub enum OfClient {
         keep_ttl: Option<bool>,
         timeout_ms: Option<u64>,
     },
+    Increment {
+        key: Data,
+        by: Option<i64>,
+        ttl_ms: Option<u64>,
+        keep_ttl: Option<bool>,
+        timeout_ms: Option<u64>,
+    },
+    Count {
+        #[serde(default)]
+        prefix: Data,
+        consistency: Option<Fresh>,
+        prefer: Option<Who>,
+        timeout_ms: Option<u64>,
+    },
+    DeletePrefix(Deletion),
+    DeletePrefixKeepingLocks(Deletion),
+    Health {
+        timeout_ms: Option<u64>,
+    },
+    OkToStop {
+        node: String,
+        timeout_ms: Option<u64>,
+    },
     Close {},
+}
+
+/// The arguments of deleting a prefix.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Deletion {
+    prefix: Data,
+    #[serde(default)]
+    allow_all: bool,
+    timeout_ms: Option<u64>,
+}
+
+impl Deletion {
+    fn call(self, db: &Db) -> DeletePrefix {
+        db.delete_prefix(self.prefix)
+            .flag(self.allow_all, DeletePrefix::allow_all)
+            .ms(self.timeout_ms, DeletePrefix::timeout)
+    }
 }
 
 /// The verbs of a node.
@@ -93,20 +126,18 @@ pub enum OfNeither {
 }
 
 /// How fresh a read must be.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fresh {
-    #[default]
     Linearizable,
     Lease,
     Stale,
 }
 
 /// Who is to answer a read.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Who {
-    #[default]
     Leader,
     Nearest,
 }
@@ -141,36 +172,31 @@ pub struct NewNode {
 
 impl OfClient {
     /// Begins the call.
-    pub fn begin(self, client: &Client) -> Call {
+    pub fn begin(self, db: &Db) -> Call {
         match self {
             OfClient::Get { key, consistency, prefer, timeout_ms } => {
-                let options = reading(consistency, prefer, timeout_ms);
-                Call::of(client.get(key.0, options), |found| value(found.map(entry)))
+                let get = db
+                    .get_entry(key)
+                    .with(consistency.map(Into::into), Read::consistency)
+                    .with(prefer.map(Into::into), Read::prefer)
+                    .ms(timeout_ms, Read::timeout);
+                Call::of(get, |found| value(found.map(entry)))
             }
             OfClient::GetMany { keys, consistency, prefer, timeout_ms } => {
-                let keys = keys.into_iter().map(|key| key.0).collect();
-                let options = reading(consistency, prefer, timeout_ms);
-                let found = |found: Option<Entry>| found.map(|entry| shown(&entry.value));
-                Call::of(client.get_many(keys, options), move |answers| each(answers, found))
+                let get = db
+                    .get_many(keys)
+                    .with(consistency.map(Into::into), GetMany::consistency)
+                    .with(prefer.map(Into::into), GetMany::prefer)
+                    .ms(timeout_ms, GetMany::timeout);
+                Call::of(get, |found| value(values(&found)))
             }
-            OfClient::PutMany { pairs, ttl_ms: Some(ms), timeout_ms } => {
-                let put =
-                    |(key, value): (Data, Data)| api::Change::Put { key: key.0, value: value.0 };
-                let (puts, expiry) = (
-                    pairs.into_iter().map(put).collect(),
-                    api::Expiry::After(Duration::from_millis(ms)),
-                );
-                Call::of(client.batch_with(puts, expiry, false, within(timeout_ms)), |made| {
-                    each(made, changed)
-                })
-            }
-            OfClient::PutMany { pairs, ttl_ms: None, timeout_ms } => {
-                let pairs = pairs.into_iter().map(|(key, value)| (key.0, value.0)).collect();
-                Call::of(client.put_many(pairs, within(timeout_ms)), |made| each(made, |one| one))
+            OfClient::PutMany { pairs, ttl_ms, timeout_ms } => {
+                let put = db.put_many(pairs).ms(ttl_ms, PutMany::ttl);
+                Call::of(put.ms(timeout_ms, PutMany::timeout), value)
             }
             OfClient::Batch { changes, timeout_ms } => {
-                let changes = changes.into_iter().map(Into::into).collect();
-                Call::of(client.batch(changes, within(timeout_ms)), |made| each(made, changed))
+                let batch = db.batch(changes.into_iter().map(Into::into));
+                Call::of(batch.ms(timeout_ms, Batch::timeout), changed)
             }
             OfClient::Scan {
                 prefix,
@@ -184,91 +210,107 @@ impl OfClient {
                 timeout_ms,
                 take,
             } => {
-                let CallOptions { timeout, consistency, prefer, .. } =
-                    reading(consistency, prefer, timeout_ms);
-                let [prefix, start, end] = [prefix, start, end].map(|key| key.map(|key| key.0));
-                let scan = client.scan(ScanOptions {
-                    prefix,
-                    start,
-                    end,
-                    reverse,
-                    keys_only,
-                    limit,
-                    timeout,
-                    consistency,
-                    prefer,
-                });
-                Call::scan(scan, keys_only, take)
+                let scan = db
+                    .scan(prefix.unwrap_or_default())
+                    .with(start, Scan::start)
+                    .with(end, Scan::end)
+                    .flag(reverse, Scan::reverse)
+                    .with(limit, Scan::limit)
+                    .flag(keys_only, Scan::keys_only)
+                    .with(consistency.map(Into::into), Scan::consistency)
+                    .with(prefer.map(Into::into), Scan::prefer)
+                    .ms(timeout_ms, Scan::timeout);
+                let pairs = scan.into_iter().take(take.unwrap_or(usize::MAX));
+                let pairs = pairs.map(move |it| it.map(|it| pair(&it.key, &it.value, keys_only)));
+                Call::blocking(|| pairs.collect::<Result<_>>().map(Outcome::Value))
             }
             OfClient::Update { key, append, ttl_ms, keep_ttl, timeout_ms } => {
-                let change = move |found: Option<Entry>| {
-                    let old = found.map(|entry| entry.value).unwrap_or_default();
-                    append.as_ref().map(|more| [old, more.0.clone()].concat().into())
+                let change = move |old: Option<Bytes>| {
+                    Ok(append
+                        .as_ref()
+                        .map(|more| [old.unwrap_or_default(), more.0.clone()].concat()))
                 };
-                Call::of(
-                    client.update_with(
-                        key.0,
-                        change,
-                        ttl_options(ttl_ms, keep_ttl),
-                        within(timeout_ms),
-                    ),
-                    value,
-                )
+                let update = db
+                    .update(key, change)
+                    .ms(ttl_ms, Update::ttl)
+                    .flag(keep_ttl == Some(true), Update::keep_ttl)
+                    .flag(keep_ttl == Some(false), Update::clear_ttl)
+                    .ms(timeout_ms, Update::timeout);
+                Call::of(update, value)
             }
-            OfClient::Close {} => {
-                let client = client.clone();
-                Call::blocking(move || {
-                    client.close();
-                    value(())
-                })
+            OfClient::Increment { key, by, ttl_ms, keep_ttl, timeout_ms } => {
+                let increment = db
+                    .increment(key, by.unwrap_or(1))
+                    .ms(ttl_ms, Increment::ttl)
+                    .flag(keep_ttl == Some(true), Increment::keep_ttl)
+                    .flag(keep_ttl == Some(false), Increment::clear_ttl)
+                    .ms(timeout_ms, Increment::timeout);
+                Call::of(increment, value)
             }
+            OfClient::Count { prefix, consistency, prefer, timeout_ms } => {
+                let count = db
+                    .count(prefix)
+                    .with(consistency.map(Into::into), Read::consistency)
+                    .with(prefer.map(Into::into), Read::prefer)
+                    .ms(timeout_ms, Read::timeout);
+                Call::of(count, value)
+            }
+            OfClient::DeletePrefix(given) => Call::of(given.call(db), value),
+            OfClient::DeletePrefixKeepingLocks(given) => {
+                Call::of(given.call(db).keep_locks(), value)
+            }
+            OfClient::Health { timeout_ms } => {
+                let report = db.admin().health_report().ms(timeout_ms, Timed::timeout);
+                Call::of(report, |report| value(report.problems))
+            }
+            OfClient::OkToStop { node, timeout_ms } => {
+                let report = db.admin().ok_to_stop_report(node).ms(timeout_ms, Timed::timeout);
+                Call::of(report, |report| value(report.problems))
+            }
+            OfClient::Close {} => Call::of(db.close(), value),
         }
     }
 }
 
 impl OfNode {
     /// Begins the call.
-    pub fn begin(self, node: &Node, mode: Mode) -> Call {
-        let same = node.clone();
-        match self {
-            OfNode::Id {} => Call::blocking(move || value(same.id().to_string())),
-            OfNode::Cluster {} => Call::blocking(move || value(same.cluster().to_string())),
-            OfNode::Address {} => Call::blocking(move || value(same.address())),
-            OfNode::Client {} => client_of(node, mode),
+    pub fn begin(self, db: &Db, mode: Mode) -> Result<Call> {
+        let node = node_of(db)?;
+        Ok(match self {
+            OfNode::Id {} => Call::blocking(move || value(node.id().to_string())),
+            OfNode::Cluster {} => Call::blocking(move || value(node.cluster().to_string())),
+            OfNode::Address {} => Call::blocking(move || value(node.address())),
+            OfNode::Client {} => client_of(db, mode)?,
             OfNode::Leave {} => Call::of(node.leave(), value),
             OfNode::Departed {} => Call::of(node.departed(), |()| value(true)),
-            OfNode::Close {} => Call::blocking(move || same.close().and_then(value)),
-        }
+            OfNode::Close {} => Call::of(db.close(), value),
+        })
     }
 }
 
-/// Opens a client to a node, in the way of a mode.
-pub fn client_of(node: &Node, mode: Mode) -> Call {
-    match mode {
-        Mode::Embedded => {
-            let node = node.clone();
-            Call::blocking(move || node.client().map(Outcome::Client))
-        }
+fn node_of(db: &Db) -> Result<Node> {
+    db.node().ok_or_else(|| Error::internal("the store has no node"))
+}
+
+/// Opens another client of a store's node.
+pub fn client_of(db: &Db, mode: Mode) -> Result<Call> {
+    let node = node_of(db)?;
+    Ok(match mode {
+        Mode::Embedded => Call::blocking(move || node.client().map(Outcome::Client)),
         Mode::Thin => connect(&node.address(), None),
-    }
+    })
 }
 
 fn connect(endpoints: &str, timeout_ms: Option<u64>) -> Call {
-    let mut options = ClientOptions::default();
-    if let Some(timeout) = timeout_ms.map(Duration::from_millis) {
-        (options.timeout, options.connect_timeout) = (timeout, timeout);
-    }
-    Call::of(Client::connect(endpoints, options), |client| Ok(Outcome::Client(client)))
+    let builder = distkv::builder().ms(timeout_ms, |it, timeout| it.set("timeout", timeout));
+    Call::of(builder.connect(endpoints), |db| Ok(Outcome::Client(db)))
 }
 
 impl OfNeither {
     /// Begins the call.
     pub fn begin(self) -> Call {
         match self {
-            OfNeither::Open(settings) => match (*settings).try_into() {
-                Ok(config) => Call::of(Node::start_with(config), |node| Ok(Outcome::Node(node))),
-                Err(error) => Call::blocking(move || Err(error)),
-            },
+            OfNeither::Open(given) => Call::of(given.builder().open(), |db| Ok(Outcome::Node(db))),
             OfNeither::Connect { endpoints, timeout_ms } => connect(&endpoints, timeout_ms),
             OfNeither::Write { directory, name, content } => Call::blocking(move || {
                 std::fs::write(directory.join(name), &content.0)?;
@@ -276,11 +318,6 @@ impl OfNeither {
             }),
         }
     }
-}
-
-/// Options with only a timeout.
-pub fn within(timeout_ms: Option<u64>) -> CallOptions {
-    CallOptions { timeout: timeout_ms.map(Duration::from_millis), ..CallOptions::default() }
 }
 
 /// A fraction in thousandths.
@@ -295,21 +332,27 @@ pub fn rescale(factor: Option<u8>, auto_split: Option<bool>, split_size: Option<
     change
 }
 
-pub fn reading(fresh: Fresh, who: Who, timeout_ms: Option<u64>) -> CallOptions {
-    let consistency = match fresh {
-        Fresh::Linearizable => Consistency::Linearizable,
-        Fresh::Lease => Consistency::Lease,
-        Fresh::Stale => Consistency::Stale,
-    };
-    let prefer = match who {
-        Who::Leader => Prefer::Leader,
-        Who::Nearest => Prefer::Nearest,
-    };
-    CallOptions { consistency, prefer, ..within(timeout_ms) }
+impl From<Fresh> for Consistency {
+    fn from(fresh: Fresh) -> Consistency {
+        match fresh {
+            Fresh::Linearizable => Consistency::Linearizable,
+            Fresh::Lease => Consistency::Lease,
+            Fresh::Stale => Consistency::Stale,
+        }
+    }
+}
+
+impl From<Who> for Prefer {
+    fn from(who: Who) -> Prefer {
+        match who {
+            Who::Leader => Prefer::Leader,
+            Who::Nearest => Prefer::Nearest,
+        }
+    }
 }
 
 /// A call that was refused for what it was given.
-pub fn refused(error: api::Error) -> Call {
+pub fn refused(error: Error) -> Call {
     Call::blocking(move || Err(error))
 }
 
@@ -326,27 +369,30 @@ fn entry(entry: Entry) -> Value {
     })
 }
 
-/// The result of one write of a batch or commit.
-pub fn changed(changed: Changed) -> Value {
-    match changed {
+/// The results of a batch or commit.
+pub fn changed(results: Vec<Changed>) -> Result<Outcome> {
+    let results = results.into_iter().map(|changed| match changed {
         Changed::Put { revision } => json!(revision),
         Changed::Deleted { existed } => json!(existed),
-    }
+    });
+    Ok(Outcome::Value(results.collect()))
 }
 
-/// What became of each key, or the first error.
-fn each<T, S: Serialize>(
-    answers: Vec<api::Result<T>>,
-    show: impl Fn(T) -> S,
-) -> api::Result<Outcome> {
-    value(answers.into_iter().map(|answer| answer.map(&show)).collect::<api::Result<Vec<S>>>()?)
+/// The result of `get_many`.
+pub fn values(found: &[Option<Bytes>]) -> Value {
+    found.iter().map(|one| json!(one.as_deref().map(shown))).collect()
 }
 
-impl From<Change> for api::Change {
-    fn from(change: Change) -> api::Change {
+/// One item of a scan.
+pub fn pair(key: &[u8], value: &[u8], keys_only: bool) -> Value {
+    if keys_only { shown(key) } else { json!([shown(key), shown(value)]) }
+}
+
+impl From<Change> for Write {
+    fn from(change: Change) -> Write {
         match change {
-            Change::Put(Put::Put, key, value) => api::Change::Put { key: key.0, value: value.0 },
-            Change::Delete(Delete::Delete, key) => api::Change::Delete { key: key.0 },
+            Change::Put(Put::Put, key, value) => Write::put(key, value),
+            Change::Delete(Delete::Delete, key) => Write::delete(key),
         }
     }
 }
@@ -356,9 +402,4 @@ impl From<NewNode> for Newcomer {
         let usual = Newcomer::default();
         Newcomer { weight: node.weight.unwrap_or(usual.weight), zone: node.zone }
     }
-}
-
-/// The arguments `ttl_ms` and `keep_ttl`.
-pub fn ttl_options(ttl_ms: Option<u64>, keep_ttl: Option<bool>) -> api::TtlOptions {
-    api::TtlOptions { ttl: ttl_ms.map(Duration::from_millis), keep_ttl }
 }

@@ -1,4 +1,4 @@
-//! Runs the conformance scripts against the core.
+//! Runs the conformance scripts against the Rust crate.
 
 use std::path::Path;
 use std::process::{Command, Output};

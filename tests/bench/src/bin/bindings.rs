@@ -1,4 +1,4 @@
-//! Measures each binding's call overhead relative to Rust, with single-key reads from an in-process node.
+//! Measures each binding's call overhead relative to `kvcore`, with single-key reads from an in-process node.
 //!
 //! Each language has a program that prints an object with at least `get lease` and `get linearizable`, in
 //! nanoseconds per call, or exits with 77 if its toolchain is missing. Add a language in `LANGUAGES`;
@@ -15,9 +15,9 @@ use std::time::Instant;
 
 use bench::Verdict;
 use bytes::Bytes;
-use kvcore::api::{CallOptions, Client, Consistency, Node, NodeConfig};
+use kvcore::api::{CallOptions, Consistency};
 
-/// A language, its program, and what a call may cost: so many times what it does in Rust, and so many nanoseconds more.
+/// A language, its program, and what a call may cost: so many times what it does in `kvcore`, and so many nanoseconds more.
 const LANGUAGES: &[(&str, &[&str], f64, f64)] = &[
     ("C", &["tests/bench/languages/native.sh", "c.c"], 1.2, 50.0),
     ("C++", &["tests/bench/languages/native.sh", "cpp.cpp"], 1.2, 100.0),
@@ -47,7 +47,9 @@ fn main() -> ExitCode {
     let is_wanted = |name: &str| wanted.is_empty() || wanted.iter().any(|wanted| wanted == name);
     let mut best: BTreeMap<&str, Figures> = BTreeMap::new();
     for turn in 0..TURNS {
-        keep_best(best.entry("Rust").or_default(), measure());
+        for (name, figures) in ["kvcore", "Rust"].into_iter().zip(measure()) {
+            keep_best(best.entry(name).or_default(), figures);
+        }
         for (language, program, ..) in LANGUAGES.iter().filter(|(name, ..)| is_wanted(name)) {
             match run(program) {
                 Some(told) => keep_best(best.entry(language).or_default(), told),
@@ -62,12 +64,14 @@ fn main() -> ExitCode {
             println!("{language}: {what} {figure:.0}");
         }
     }
-    let rust = best["Rust"][LEASE];
+    let core = best["kvcore"][LEASE];
+    let bound = format!("Rust: nanoseconds a read, for {core:.0} in kvcore");
+    verdict.at_most(&bound, best["Rust"][LEASE], (core * 1.1).round());
     for (language, _, times, more) in LANGUAGES {
         let Some(told) = best.get(language) else { continue };
         let get = told.get(LEASE).copied().unwrap_or(f64::INFINITY);
-        let bound = format!("{language}: nanoseconds a read, for {rust:.0} in Rust");
-        verdict.at_most(&bound, get, (rust * times + more).round());
+        let bound = format!("{language}: nanoseconds a read, for {core:.0} in kvcore");
+        verdict.at_most(&bound, get, (core * times + more).round());
         if let Some(calls) = told.get("asyncio linearizable") {
             verdict.at_least("asyncio: gets a second, 100 in flight", *calls, ASYNCIO);
         }
@@ -90,31 +94,34 @@ fn keep_best(best: &mut Figures, told: Figures) {
     }
 }
 
-/// The same in Rust, with a node of its own.
-fn measure() -> Figures {
-    let node = Node::start(NodeConfig::default()).wait().unwrap();
-    let client = node.client().unwrap();
-    let value = Bytes::from(vec![0; 256]);
-    client.put(Bytes::from_static(b"key"), value, CallOptions::default()).wait().unwrap();
-    let kinds = [(LEASE, Consistency::Lease), ("get linearizable", Consistency::Linearizable)];
-    let told = kinds.map(|(what, consistency)| (what.to_owned(), time(&client, consistency)));
-    node.close().unwrap();
-    told.into()
+/// Measures `kvcore` and the Rust crate on one node, in alternating rounds.
+fn measure() -> [Figures; 2] {
+    let db = distkv::builder().open().wait().unwrap();
+    db.put("key", [0; 256]).wait().unwrap();
+    let mut figures = [Figures::new(), Figures::new()];
+    for (what, consistency) in
+        [(LEASE, Consistency::Lease), ("get linearizable", Consistency::Linearizable)]
+    {
+        let core = || {
+            let options = CallOptions { consistency, ..CallOptions::default() };
+            db.raw().get(Bytes::copy_from_slice(b"key"), options).wait().unwrap().unwrap().value
+        };
+        let wrapped = || db.get("key").consistency(consistency).wait().unwrap().unwrap();
+        let (core, wrapped): (Vec<_>, Vec<_>) =
+            (0..ROUNDS).map(|_| (time(core), time(wrapped))).unzip();
+        for (figures, mut rounds) in figures.iter_mut().zip([core, wrapped]) {
+            rounds.sort_by(f64::total_cmp);
+            figures.insert(what.to_owned(), rounds[ROUNDS / 2]);
+        }
+    }
+    figures
 }
 
 /// Nanoseconds that a `get` takes, with what the other languages do as well: copying the key, and the value.
-fn time(client: &Client, consistency: Consistency) -> f64 {
-    let mut rounds: Vec<f64> = (0..ROUNDS)
-        .map(|_| {
-            let began = Instant::now();
-            for _ in 0..CALLS {
-                let options = CallOptions { consistency, ..CallOptions::default() };
-                let entry = client.get(Bytes::copy_from_slice(b"key"), options).wait().unwrap();
-                assert_eq!(entry.unwrap().value.to_vec().len(), 256);
-            }
-            began.elapsed().as_nanos() as f64 / f64::from(CALLS)
-        })
-        .collect();
-    rounds.sort_by(f64::total_cmp);
-    rounds[ROUNDS / 2]
+fn time(get: impl Fn() -> Bytes) -> f64 {
+    let began = Instant::now();
+    for _ in 0..CALLS {
+        assert_eq!(get().to_vec().len(), 256);
+    }
+    began.elapsed().as_nanos() as f64 / f64::from(CALLS)
 }

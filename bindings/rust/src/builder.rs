@@ -1,0 +1,171 @@
+//! Opens a store or connects to one.
+
+use std::fmt;
+use std::path::Path;
+
+use kvcore::api::{Client, Node, Result, Scoped, SettingScope, SettingValue, Settings};
+
+use crate::call::Pending;
+use crate::db::Db;
+use crate::lazy::{Lazy, run};
+
+/// Opens the store in a directory, which is created if needed. One process at a time can open it this way; see
+/// [`Builder::open_shared`] for several.
+pub fn open(directory: impl AsRef<Path>) -> Pending<Db> {
+    builder().data_dir(directory).open()
+}
+
+/// Connects a thin client, which stores no data, to a location:
+///
+/// - any members of a cluster, as in `"a:7400,b:7400"` or `"distkv://a:7400?tls_dir=client"`;
+/// - a directory that starts with `/` or `./`, which is opened as by [`Builder::open_shared`].
+pub fn connect(location: impl AsRef<str>) -> Pending<Db> {
+    builder().connect(location)
+}
+
+/// Starts with the default settings: a single node in memory.
+pub fn builder() -> Builder {
+    Builder::default()
+}
+
+/// The settings of a cluster member or a client. They are validated when it opens.
+///
+/// ```
+/// # #[tokio::main] async fn main() -> distkv::Result<()> {
+/// let first = distkv::builder().listen("127.0.0.1:0").open().await?;
+/// let address = first.node().unwrap().address();
+///
+/// let second = distkv::builder().join([address]).set("memory_limit", "64MiB").open().await?;
+/// first.put("city", "Vienna").await?;
+/// assert_eq!(second.get("city").await?.unwrap(), "Vienna");
+/// # Ok(()) }
+/// ```
+///
+/// The instances of a service all get the same settings, apart from their own address:
+///
+/// ```no_run
+/// # async fn start(ip: &str) -> distkv::Result<()> {
+/// let db = distkv::builder()
+///     .data_dir("/var/lib/shop")
+///     .listen(format!("{ip}:7400"))
+///     .join(["shop-peers:7400"])
+///     .bootstrap_expect(3)
+///     .ephemeral(true)
+///     .open()
+///     .await?;
+/// // Serve until SIGTERM, for which distkv installs no handler. Then:
+/// db.close().await
+/// # }
+/// ```
+#[derive(Clone, Default)]
+#[must_use = "a builder does nothing until you call `open` or `connect`"]
+pub struct Builder(Vec<(String, SettingValue)>);
+
+impl Builder {
+    /// Keeps the data in this directory. Default: in memory.
+    pub fn data_dir(self, directory: impl AsRef<Path>) -> Builder {
+        self.set("data_dir", directory.as_ref().to_owned())
+    }
+
+    /// Listens for members and clients on `IP:PORT`. Default: a free loopback port, for this OS user only.
+    pub fn listen(self, address: impl ToString) -> Builder {
+        self.set("listen", address.to_string())
+    }
+
+    /// Gives others this `HOST:PORT` for the node. Default: the address that it listens on.
+    pub fn advertise(self, address: impl ToString) -> Builder {
+        self.set("advertise", address.to_string())
+    }
+
+    /// Joins the cluster of any of these `HOST:PORT`. A name stands for all its addresses.
+    pub fn join(self, addresses: impl IntoIterator<Item = impl ToString>) -> Builder {
+        self.set("join", Vec::from_iter(addresses.into_iter().map(|it| it.to_string())))
+    }
+
+    /// Creates the cluster once this many nodes at the `join` addresses are up, unless one of them belongs to a cluster.
+    pub fn bootstrap_expect(self, nodes: u32) -> Builder {
+        self.set("bootstrap_expect", nodes)
+    }
+
+    /// Says that the disk ends with the instance. Closing then moves the node's replicas to other members.
+    pub fn ephemeral(self, ephemeral: bool) -> Builder {
+        self.set("ephemeral", ephemeral)
+    }
+
+    /// Enables TLS and access control, with a directory that `distkv certs` has written.
+    pub fn tls_dir(self, directory: impl AsRef<Path>) -> Builder {
+        self.set("tls_dir", directory.as_ref().to_owned())
+    }
+
+    /// Sets any other option by name, from a typed value or from text such as `"64MiB"`. Nodes have `zone`,
+    /// `memory_limit`, `http_listen`, `backup_dir` and the other flags of `distkv serve`. Thin clients have `timeout` and
+    /// `token`. The error for an unknown name lists them all.
+    pub fn set(mut self, name: &str, value: impl Into<SettingValue>) -> Builder {
+        self.0.push((name.to_owned(), value.into()));
+        self
+    }
+
+    /// Starts a node in this process, and completes when it can serve. Dropping the future blocks until the node has
+    /// stopped, as dropping a [`Db`] does.
+    pub fn open(self) -> Pending<Db> {
+        Pending(Lazy::new(async move |()| {
+            let options = self.settings(SettingScope::Node)?.store_config()?;
+            let own = |node: Node| Ok(Db::new(node.client()?, Some(node), None));
+            Starting { op: run(Node::start_with(options)), own }.finish().await
+        }))
+    }
+
+    /// Opens a directory together with other processes of this machine. One of them runs the node, and another takes
+    /// over when it exits.
+    pub fn open_shared(self) -> Pending<Db> {
+        Pending(Lazy::new(async move |()| {
+            let op = self.settings(SettingScope::Node)?.open_shared();
+            Starting { op: run(op), own: own_client }.finish().await
+        }))
+    }
+
+    /// As [`connect`], with these settings. Those in the location take precedence.
+    pub fn connect(self, location: impl AsRef<str>) -> Pending<Db> {
+        let location = location.as_ref().to_owned();
+        Pending(Lazy::new(async move |()| {
+            let op = self.settings(SettingScope::Client)?.connect(&location);
+            Starting { op: run(op), own: own_client }.finish().await
+        }))
+    }
+
+    fn settings(self, scope: SettingScope) -> Result<Settings> {
+        let mut settings = Settings::new(scope);
+        self.0.into_iter().try_for_each(|(name, value)| settings.set(&name, value))?;
+        Ok(settings)
+    }
+}
+
+fn own_client(client: Client) -> Result<Db> {
+    Ok(Db::new(client, None, None))
+}
+
+/// An open in progress. Dropping it waits until it is undone, so that its directory is free, and an ephemeral node has
+/// returned its replicas before the process exits.
+struct Starting<T: Send + 'static> {
+    op: Scoped<T>,
+    own: fn(T) -> Result<Db>,
+}
+
+impl<T: Send + 'static> Starting<T> {
+    async fn finish(mut self) -> Result<Db> {
+        (&mut self.op).await.and_then(self.own)
+    }
+}
+
+impl<T: Send + 'static> Drop for Starting<T> {
+    fn drop(&mut self) {
+        drop(self.op.stop().map(self.own));
+    }
+}
+
+/// Shows only the names, because a value may be a token.
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Builder").field(&Vec::from_iter(self.0.iter().map(|it| &it.0))).finish()
+    }
+}

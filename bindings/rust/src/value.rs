@@ -1,0 +1,22 @@
+//! Converts keys and values to bytes.
+
+use kvcore::api::{Bytes, Result};
+
+/// What can be stored as a value: text, bytes, or with the feature `serde` a `Json`. Implement it for another encoding.
+pub trait IntoValue {
+    /// The stored form.
+    ///
+    /// # Errors
+    /// Any, which fails the call that was given the value.
+    fn into_value(self) -> Result<Bytes>;
+}
+
+impl<T: AsRef<[u8]>> IntoValue for T {
+    fn into_value(self) -> Result<Bytes> {
+        Ok(copy(self))
+    }
+}
+
+pub(crate) fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
+    Bytes::copy_from_slice(bytes.as_ref())
+}

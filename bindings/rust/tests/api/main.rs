@@ -1,0 +1,24 @@
+//! What is particular to the Rust crate. The conformance scripts test the operations themselves.
+#![allow(clippy::unwrap_used)]
+
+mod cancellation;
+mod lifecycle;
+mod writes;
+
+use std::time::{Duration, Instant};
+
+use distkv::Db;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+async fn in_memory() -> Db {
+    distkv::builder().open().await.unwrap()
+}
+
+async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !holds().await {
+        assert!(Instant::now() < deadline, "the condition did not hold in time");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
