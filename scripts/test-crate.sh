@@ -29,10 +29,11 @@ echo 'ok      cargo package'
 cargo new --quiet --vcs none "$work/quickstart"
 cd "$work/quickstart"
 cp "$root/Cargo.lock" .
-cargo add --quiet distkv --no-default-features --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)"
+cargo add --quiet distkv --no-default-features --features serde --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)"
 cargo add --quiet tokio --features macros,rt-multi-thread
 printf '\n[features]\ndefault = ["distkv/rocksdb"]\n' >>Cargo.toml
-awk 'on && /^```$/ { exit } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
+# All of the guide's examples compile, and its quick start runs.
+awk 'BEGIN { print "#![allow(dead_code)]" } /^```$/ { on = 0 } on; $0 == "```rust" { on = 1 }' "$root/docs/rust.md" >src/main.rs
 cp -r "$root/bindings/rust/examples" .
 mkdir .cargo
 cargo vendor >config.toml 2>vendor.log || fail "$(cat vendor.log)"
