@@ -72,6 +72,7 @@ impl Client {
                 }
             }
         })
+        .on_take(Lock::mark_delivered)
     }
 
     /// Acquires the lock unless it is held.
@@ -102,6 +103,7 @@ impl Client {
                 acquired => acquired.map(Some),
             })
         })
+        .on_take(|lock| lock.iter().for_each(Lock::mark_delivered))
     }
 
     /// Waits until this caller leads the election with that name, and publishes `value`. Releasing the result resigns.
@@ -131,6 +133,7 @@ impl Client {
         options: LockOptions,
     ) -> Op<Lock> {
         self.start(|client| self.acquire(client, name, Some(value), ttl, wait, options))
+            .on_take(Lock::mark_delivered)
     }
 
     /// The value of an election's leader, with its token as the revision; `None` if there is no leader.
@@ -258,6 +261,10 @@ impl Lock {
     /// As [`Client::delete`]. If it fails or is cancelled, it continues in the background.
     pub fn release(&self) -> Op<bool> {
         self.handle.release(|held| held)
+    }
+
+    fn mark_delivered(&self) {
+        self.handle.get().into_iter().for_each(Holder::mark_delivered);
     }
 }
 

@@ -81,7 +81,7 @@ struct Shared {
     confirmed: Mutex<Duration>,
     lost: watch::Sender<bool>,
     stage: watch::Sender<Stage>,
-    /// For a job: whether the program has received it.
+    /// For a lock or job: whether the program has received it.
     delivered: AtomicBool,
 }
 
@@ -120,8 +120,8 @@ impl Shared {
         });
     }
 
-    fn is_undelivered_job(&self) -> bool {
-        matches!(self.what, Renewed::Job(_)) && !self.delivered.load(Ordering::Acquire)
+    fn is_undelivered(&self) -> bool {
+        !matches!(self.what, Renewed::Lease(_)) && !self.delivered.load(Ordering::Acquire)
     }
 
     fn is_lock(&self) -> bool {
@@ -196,7 +196,7 @@ impl Shared {
     async fn release(&self, timeout: Duration) -> Result<bool> {
         match &self.what {
             Renewed::Job(claim) => {
-                let claim = if self.is_undelivered_job() { claim.unused() } else { claim.clone() };
+                let claim = if self.is_undelivered() { claim.unused() } else { claim.clone() };
                 self.client.retry_job(&claim, Duration::ZERO, timeout).await.map(|()| true)
             }
             Renewed::Lease(lease) => self.client.revoke_lease(*lease, timeout).await.map(|()| true),
@@ -239,12 +239,10 @@ impl Holder {
                 biased;
                 _ = stage.changed() => {}
                 _ = closing.wait_for(|closing| *closing) => {
-                    if shared.is_undelivered_job() {
-                        shared.advance(Stage::Held, Stage::Abandoned);
-                    }
-                    // Anything else expires: a lock's holder may still be working, and a lease's keys outlast a restart.
-                    shared.advance(Stage::Held, Stage::Ended);
-                    left_held = shared.is_lock() && !shared.remaining().is_zero();
+                    // What the program has expires: its holder may still be working, and a lease's keys outlast a restart.
+                    let expires = !shared.is_undelivered();
+                    shared.advance(Stage::Held, if expires { Stage::Ended } else { Stage::Abandoned });
+                    left_held = expires && shared.is_lock() && !shared.remaining().is_zero();
                 }
                 () = shared.renew(), if renewal == Renewal::Automatic => {}
             }
@@ -262,7 +260,7 @@ impl Holder {
         Holder { shared, entered: AtomicBool::new(false) }
     }
 
-    /// Notes that the program has received a job, so that dropping it uses up an attempt.
+    /// Notes that the program has received it. Until then closing releases it, and a job uses up no attempt.
     pub fn mark_delivered(&self) {
         self.shared.delivered.store(true, Ordering::Release);
     }
