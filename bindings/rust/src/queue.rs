@@ -9,7 +9,8 @@ use crate::db::Db;
 use crate::lazy::{Lazy, run};
 use crate::value::{IntoValue, copy};
 
-/// A queue. Each job is delivered at least once, to one consumer at a time, in the order in which jobs became ready.
+/// A queue. Each job is delivered at least once, to one consumer at a time, in the order in which jobs became ready. A
+/// retry, or a claim that is dropped just then, moves a job to the end.
 ///
 /// ```
 /// # use std::time::Duration;

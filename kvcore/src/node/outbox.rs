@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::types::PartitionId;
-use crate::types::transaction::Step;
+use crate::types::transaction::{Priority, Step};
 
 /// Steps queued per partition.
 const QUEUE: usize = 16 * 1024;
@@ -27,6 +27,8 @@ pub(super) struct Outbox {
     queues: Mutex<BTreeMap<PartitionId, Queue>>,
     /// The partitions with a batch in flight. Locked after `queues`.
     sending: Mutex<BTreeSet<PartitionId>>,
+    /// The reservations of cancelled requests. One that does not fit expires.
+    releases: Mutex<Vec<(PartitionId, Priority)>>,
     /// Notified when a queue becomes due.
     pub(super) due: Notify,
     /// Attempts coordinated here that met a lock or a reservation.
@@ -41,7 +43,33 @@ struct Queue {
     due: bool,
 }
 
+/// Queues the release of a request's reservations if it is cancelled. The request clears `partitions` when it ends.
+pub(super) struct Reserved<'a> {
+    outbox: &'a Outbox,
+    priority: Priority,
+    pub(super) partitions: BTreeSet<PartitionId>,
+}
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        if !self.partitions.is_empty() {
+            let mut releases = self.outbox.releases.lock();
+            releases.extend(self.partitions.iter().map(|to| (*to, self.priority)));
+            releases.truncate(QUEUE);
+            self.outbox.due.notify_one();
+        }
+    }
+}
+
 impl Outbox {
+    pub(super) fn reserved(&self, priority: Priority) -> Reserved<'_> {
+        Reserved { outbox: self, priority, partitions: BTreeSet::new() }
+    }
+
+    pub(super) fn take_release(&self) -> Option<(PartitionId, Priority)> {
+        self.releases.lock().pop()
+    }
+
     pub(super) fn push(&self, to: PartitionId, step: Step) {
         let mut queues = self.queues.lock();
         let queue = queues.entry(to).or_default();

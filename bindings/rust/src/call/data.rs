@@ -264,7 +264,11 @@ fn flatten<T, E: From<Error>>(result: Result<Result<T, E>>) -> Result<T, E> {
 }
 
 impl<T, E> Transact<'_, T, E> {
-    timeout_option!(self.0.options);
+    options! { self.0.options;
+        /// Limits all attempts together; 5 s by default. It does not interrupt the closure, but later reads and the commit fail
+        /// with [`Kind::Unavailable`], or after a conflict with [`Kind::Conflict`].
+        timeout(timeout: Duration) => timeout = Some(timeout);
+    }
 }
 
 future! {

@@ -1,8 +1,10 @@
 //! Dropping a future.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use distkv::{Kind, Result};
+use distkv::{Db, Kind, Result, Write};
 use futures::FutureExt;
 use tokio::time::timeout;
 
@@ -118,6 +120,65 @@ async fn a_dropped_wait_leaves_no_lock_held() -> Result<()> {
         lost.await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn closing_releases_only_a_lock_that_was_not_taken() -> Result<()> {
+    let db = in_memory().await;
+    let other = db.node().unwrap().client()?;
+    let [mut ignored, taken] = ["ignored", "taken"].map(|name| other.lock(name).ttl(10 * TIMEOUT));
+    let blocker = db.lock("ignored").await?;
+    assert!((&mut ignored).now_or_never().is_none());
+    blocker.release().await?;
+    let _taken = taken.await?;
+    eventually(async || db.count("_locks/").await.unwrap() == 2).await;
+    other.close().await?;
+    assert!(db.lock("ignored").timeout(TIMEOUT).await?.release().await?);
+    assert!(db.try_lock("taken").await?.is_none());
+    Ok(())
+}
+
+/// Starts a transaction, and stops polling it once a conflict has made it reserve `key`.
+async fn reserving(db: &Db) -> impl Sized {
+    let attempts = Arc::new(AtomicU32::new(0));
+    let seen = attempts.clone();
+    let mut transaction = db.transact(async move |tx| {
+        if attempts.fetch_add(1, Ordering::Relaxed) > 0 {
+            return std::future::pending().await;
+        }
+        tx.increment("key", 1).await?;
+        db.increment("key", 1).await
+    });
+    eventually(async || {
+        assert!((&mut transaction).now_or_never().is_none());
+        seen.load(Ordering::Relaxed) == 2
+    })
+    .await;
+    transaction
+}
+
+#[tokio::test]
+async fn a_dropped_transaction_releases_its_reservation() {
+    let db = in_memory().await;
+    let requests = async || {
+        let metrics = db.node().unwrap().metrics().await.unwrap();
+        metrics
+            .lines()
+            .find(|it| it.contains("requests_total{operation=\"reserve\""))
+            .unwrap()
+            .to_owned()
+    };
+    let (transaction, before) = (reserving(&db).await, requests().await);
+    drop(transaction);
+    eventually(async || requests().await != before).await;
+}
+
+#[tokio::test]
+async fn cancelled_commits_do_not_block_each_other_for_ever() {
+    let db = in_memory().await;
+    let _first = reserving(&db).await;
+    let commit = || timeout(Duration::from_millis(200), db.commit([Write::put("key", "0")]));
+    eventually(async || matches!(commit().await, Ok(Ok(_)))).await;
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 //! - `buffer` collects the reads and writes of one attempt.
 //! - `commit` sends them as one request.
 //! - `validate` checks the reads of an attempt that writes nothing.
+//! - `reserve` waits for its turn after a conflict.
 //! - `jobs` enqueues and acknowledges.
 //! - `loops` ends a function that loops on inconsistent reads.
 //!
@@ -14,6 +15,7 @@ pub(super) mod commit;
 mod increment;
 mod jobs;
 mod loops;
+mod reserve;
 pub(super) mod validate;
 
 use std::collections::BTreeSet;
@@ -21,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, TryFutureExt, stream};
+use futures::TryFutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -32,19 +34,12 @@ use super::kv::multi_key::Grouping;
 use super::kv::scan::{Query, Scan, just_behind};
 use super::operations::Client;
 use super::retry::LONGEST;
-use crate::rpc::convert;
-use crate::rpc::message::{self, executed};
 use crate::types::expiry::{Expiry, Fence};
 use crate::types::transaction::Part;
-use crate::types::{Error, Freshness, Kind, PartitionId, Result, limits};
+use crate::types::{Error, Freshness, Kind, Result, limits};
 
-/// The timeouts of a reservation request, which waits for its turn, and of a release.
-const RESERVE_TIMEOUT: Duration = Duration::from_secs(2);
-const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
 /// A reservation lasts this long, to cover the wait at other partitions, plus three times as long as the last attempt took.
 const LEAST_HOLD: Duration = Duration::from_millis(600);
-/// The pause before a retry if reserving has failed.
-const PAUSE: Duration = Duration::from_millis(5);
 /// Partitions that are asked at once.
 const AT_ONCE: usize = 64;
 /// A request of a retry with less time than this would probably end with an unknown outcome.
@@ -64,7 +59,6 @@ pub struct Transaction {
     last_conflict: Option<Arc<Error>>,
     /// Whether a conflict leads to another attempt.
     retries: bool,
-    reserved: BTreeSet<PartitionId>,
     /// `None` once the attempt has ended.
     state: Arc<Mutex<Option<State>>>,
 }
@@ -75,6 +69,7 @@ struct State {
     calls: loops::Calls,
     fences: Vec<Fence>,
     jobs: jobs::Jobs,
+    reserved: reserve::Reserved,
     /// A write that was refused. The others must not commit without it.
     refused: Option<Error>,
 }
@@ -103,7 +98,6 @@ impl Client {
             conflicts: 0,
             last_conflict: None,
             retries: true,
-            reserved: BTreeSet::new(),
             state: Arc::new(Mutex::new(Some(State::default()))),
         }
     }
@@ -291,7 +285,8 @@ impl Transaction {
     ) -> impl Future<Output = Result<Option<Transaction>>> + use<> {
         let (state, mut this) = (self.state.lock().take(), self.clone());
         async move {
-            let State { buffer, calls, fences, jobs, refused } = state.ok_or_else(ended)?;
+            let State { buffer, calls, fences, jobs, mut reserved, refused } =
+                state.ok_or_else(ended)?;
             let (part, took) = (buffer.part(), this.begun.elapsed());
             let finished = match (calls.conflict, refused) {
                 (Some(conflict), _) => Err(conflict),
@@ -318,16 +313,17 @@ impl Transaction {
                 Err(conflict) if conflict.failed_check().is_some() => {
                     this.conflicts += 1;
                     this.last_conflict = Some(Arc::new(conflict));
-                    if this.wait_for_retry(&part, LEAST_HOLD + 3 * took).await {
+                    if this.wait_for_retry(&mut reserved, &part, LEAST_HOLD + 3 * took).await {
                         this.begun = Instant::now();
-                        this.state = Arc::new(Mutex::new(Some(State::default())));
+                        this.state =
+                            Arc::new(Mutex::new(Some(State { reserved, ..State::default() })));
                         return Ok(Some(this));
                     }
                     Err(this.timed_out())
                 }
                 finished => finished,
             };
-            this.reserve(&Part::default(), Duration::ZERO, RELEASE_TIMEOUT).await;
+            this.release(reserved).await;
             finished.map(|()| None)
         }
     }
@@ -339,40 +335,5 @@ impl Transaction {
 
     async fn commit(&self, part: Part) -> Result<()> {
         self.client.commit_in_turn(None, part, self.turn, self.left()?).await.map(drop)
-    }
-
-    /// Waits for the transaction's turn, for as long as it waits for reservations at all. False if no time is left.
-    async fn wait_for_retry(&mut self, part: &Part, hold: Duration) -> bool {
-        while let Ok(left) = self.left() {
-            match self.reserve(part, hold, RESERVE_TIMEOUT.min(left / 2)).await {
-                Some(false) if Instant::now() < self.turn.exempt_at => continue,
-                Some(_) => {}
-                None => tokio::time::sleep(PAUSE).await,
-            }
-            break;
-        }
-        self.left().is_ok()
-    }
-
-    /// Replaces the transaction's reservations by those for `part`. Returns whether it is its turn in all partitions, or
-    /// `None` if a request failed.
-    async fn reserve(&mut self, part: &Part, hold: Duration, timeout: Duration) -> Option<bool> {
-        if self.reserved.is_empty() && part.accesses().next().is_none() {
-            return Some(true);
-        }
-        let mut parts = part.split(&self.client.layout(timeout).await.ok()?);
-        for earlier in std::mem::replace(&mut self.reserved, parts.keys().copied().collect()) {
-            parts.entry(earlier).or_default();
-        }
-        let (client, priority) = (&self.client, self.turn.priority);
-        let requests = stream::iter(parts).map(|(to, part)| async move {
-            let operation = Some(convert::reserve(to, &part, priority, hold));
-            let execute = message::Execute { operation, ..message::Execute::default() };
-            let executed = client.execute(Some(to), execute, Freshness::default(), timeout).await;
-            Some(executed.ok()?.result == Some(executed::Result::Granted(true)))
-        });
-        let all = requests.buffer_unordered(AT_ONCE).collect::<Vec<_>>();
-        let answers = tokio::time::timeout(timeout, all).await.ok()?;
-        answers.into_iter().try_fold(true, |all, granted| Some(granted? && all))
     }
 }

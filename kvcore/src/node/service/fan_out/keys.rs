@@ -64,7 +64,7 @@ impl Named<'_> {
         let (seam, give_up) = (&self.service.seam, Instant::now() + self.timeout / 2);
         let began_ms = self.service.cluster.pool.time().now_ms();
         let priority = Priority { began_ms, nonce: seam.entropy.next_u64() };
-        let mut reserved = false;
+        let mut reserved = self.service.outbox.reserved(priority);
         let read = loop {
             let values = match self.read(&many).await {
                 Ok(values) => values,
@@ -79,11 +79,12 @@ impl Named<'_> {
                     Err(error) => break Err(error),
                 },
             }
-            reserved = true;
+            reserved.partitions.extend(many.keys.iter().map(|key| self.layout.leaf_of(key)));
             self.reserve(&many.keys, priority, true).await;
         };
-        if reserved {
+        if !reserved.partitions.is_empty() {
             self.reserve(&many.keys, priority, false).await;
+            reserved.partitions.clear();
         }
         read.map(|values| message::Values { values })
     }

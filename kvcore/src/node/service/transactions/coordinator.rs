@@ -92,7 +92,7 @@ pub(super) async fn commit(
         deadline: begun + timeout.mul_f32(0.9),
         contended: BTreeSet::new(),
     };
-    let mut pause = FIRST_PAUSE;
+    let (mut pause, mut reserved) = (FIRST_PAUSE, service.outbox.reserved(coordinator.priority));
     let outcome = loop {
         let outcome = coordinator.attempt().await;
         let left = (timeout / 2).saturating_sub(begun.elapsed());
@@ -100,6 +100,7 @@ pub(super) async fn commit(
             break outcome;
         }
         service.outbox.contended.fetch_add(1, Ordering::Relaxed);
+        reserved.partitions.extend(&coordinator.contended);
         coordinator.reserve(true, left.min(2 * TURN_WAIT)).await;
         tokio::time::sleep(pause.min(left / 4)).await;
         pause = LONGEST_PAUSE.min(2 * pause);
@@ -107,6 +108,7 @@ pub(super) async fn commit(
     if !matches!(outcome, Ok(Outcome::Committed { .. })) {
         coordinator.reserve(false, RELEASE_TIMEOUT.min(coordinator.left())).await;
     }
+    reserved.partitions.clear();
     outcome
 }
 

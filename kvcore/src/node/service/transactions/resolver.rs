@@ -14,17 +14,21 @@ use super::participant;
 use crate::node::context::KvService;
 use crate::node::host::Host;
 use crate::node::outbox::Outbox;
-use crate::types::transaction::Step;
+use crate::rpc::convert;
+use crate::types::transaction::{Part, Step};
 use crate::types::{Mutation, Outcome, PartitionId};
 
 /// The period of the sweep. It acts on what has lasted for a whole period.
 const SWEEP: Duration = Duration::from_millis(250);
 /// The timeout of one batch.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Releases of reservations in flight.
+const RELEASES: usize = 256;
 
 /// Runs until it is dropped. One batch per partition is in flight at a time.
 pub(crate) async fn run(service: &KvService) {
     let mut sending = FuturesUnordered::new();
+    let mut releasing = FuturesUnordered::new();
     let mut sweeps = tokio::time::interval(SWEEP);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -32,10 +36,17 @@ pub(crate) async fn run(service: &KvService) {
             biased;
             _ = sweeps.tick() => sweep(&service.host, &service.outbox),
             Some(partition) = sending.next() => service.outbox.sent(partition),
+            Some(_) = releasing.next() => {}
             () = service.outbox.due.notified() => {}
         }
         for (partition, steps) in service.outbox.take() {
             sending.push(send(service, partition, steps));
+        }
+        while releasing.len() < RELEASES
+            && let Some((to, priority)) = service.outbox.take_release()
+        {
+            let release = convert::reserve(to, &Part::default(), priority, Duration::ZERO);
+            releasing.push(participant::send(service, release, TIMEOUT));
         }
     }
 }
