@@ -196,7 +196,9 @@ impl Shared {
     async fn release(&self, timeout: Duration) -> Result<bool> {
         match &self.what {
             Renewed::Job(claim) => {
-                let claim = if self.is_undelivered() { claim.unused() } else { claim.clone() };
+                // The program can still take a job whose claim was only lost, so that attempt counts.
+                let unused = self.is_undelivered() && *self.stage.borrow() == Stage::Abandoned;
+                let claim = if unused { claim.unused() } else { claim.clone() };
                 self.client.retry_job(&claim, Duration::ZERO, timeout).await.map(|()| true)
             }
             Renewed::Lease(lease) => self.client.revoke_lease(*lease, timeout).await.map(|()| true),
