@@ -12,14 +12,15 @@ trap 'rm -rf "$work"' EXIT
 .venv/bin/python -m venv "$work/venv"
 pip=("$work/venv/bin/pip" --quiet --disable-pip-version-check)
 "${pip[@]}" install --no-compile --constraint "$pins" --requirement tests/frameworks/requirements.txt \
-    "${wheel}[cachelib,django,flask-caching,langgraph,limits]"
+    "${wheel}[cachelib,celery,django,flask-caching,langgraph,limits]"
 
 # The frameworks' tests are only in their source distributions.
-for name in cachelib Django Flask-Caching limits; do
+for name in cachelib celery Django Flask-Caching kombu limits; do
     pin=$(grep "^$name==" "$pins")
     compgen -G "$sources/$pin/*.tar.gz" >/dev/null || "${pip[@]}" download --no-deps --no-binary "$name" --dest "$sources/$pin" "$pin"
     mkdir "$work/$name"
-    tar -xf "$sources/$pin"/*.tar.gz -C "$work/$name" --strip-components=1 --wildcards --no-wildcards-match-slash '*/tests'
+    case $name in celery | kombu) tests=t ;; *) tests=tests ;; esac
+    tar -xf "$sources/$pin"/*.tar.gz -C "$work/$name" --strip-components=1 --wildcards --no-wildcards-match-slash "*/$tests"
 done
 
 FRAMEWORK_SOURCES=$work PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 "$work/venv/bin/python" -m pytest tests/frameworks "$@"

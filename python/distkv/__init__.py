@@ -9,7 +9,7 @@
 
 `open`, `connect` and `Node.client` all return a `Client`. A client is a mapping, too, and `Map` is a dictionary of
 the keys with a prefix; `JsonMap` is one with JSON values. `distkv.aio` has the same operations for asyncio, and
-`distkv.contrib` has adapters for Django, Flask-Caching, `limits` and LangGraph.
+`distkv.contrib` has adapters for Django, Celery, Flask-Caching, `limits` and LangGraph.
 
 Calls block without holding the GIL, may be made from any thread, and can be interrupted with Ctrl-C. Errors are
 subclasses of `Error`. Whatever is still open when the interpreter exits is closed.

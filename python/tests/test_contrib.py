@@ -25,7 +25,7 @@ def empty(db):
 
 def test_importing_distkv_imports_no_framework(run):
     loaded = succeeded(run("import distkv, distkv.contrib, sys; print(*sys.modules)")).split()
-    assert not {"django", "cachelib", "flask", "limits", "langgraph"} & set(loaded)
+    assert not {"django", "cachelib", "flask", "limits", "langgraph", "celery", "kombu"} & set(loaded)
 
 
 def test_threads_and_forked_children_share_one_client(run, tmp_path):

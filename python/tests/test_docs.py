@@ -69,6 +69,7 @@ def test_all_that_is_offered_is_documented() -> None:
         "docs/keys.md",
         "docs/queues.md",
         "docs/frameworks.md",
+        "docs/celery.md",
         "docs/coordination.md",
         "docs/shared-stores.md",
     ],

@@ -22,6 +22,7 @@ SOURCES = Path(os.environ["FRAMEWORK_SOURCES"])
     [
         ("test_cachelib.py", "cachelib/tests"),
         ("test_flask_caching.py", "Flask-Caching/tests"),
+        ("test_kombu.py", "kombu"),
         ("test_limits.py", "limits"),
     ],
 )
@@ -46,6 +47,20 @@ def test_django(location, tmp_path):
     # Nothing is evicted.
     skipped = re.findall(r"^(\w+) .* skipped", done.stderr, re.MULTILINE)
     assert skipped == ["test_cull", "test_cull_delete_when_store_empty", "test_zero_cull"]
+
+
+@pytest.mark.parametrize("cluster", ["directory"], indirect=True)
+@pytest.mark.parametrize("module", ["test_tasks.py", "test_inspect.py", "test_group_chains.py", "test_canvas.py"])
+def test_celery(module, location, tmp_path):
+    tests = shutil.copytree(SOURCES / "celery/t", tmp_path / "t") / "integration" / module
+    # Most tests of chords would skip themselves on any backend but Redis.
+    tests.write_text(re.sub(r"(result_backend\.startswith\(\(?.)redis", r"\1distkv", tests.read_text()))
+    plugins = ["-pcelery.contrib.pytest", "-pcelery_plugin"]
+    options = ["-q", "--tb=short", "--show-capture=no", "--disable-warnings", "-opython_classes=test_*"]
+    environment = {"TEST_BROKER": location, "TEST_BACKEND": location, "PYTHONPATH": SUITES, "WORKER_LOGLEVEL": "INFO"}
+    output = run(sys.executable, "-m", "pytest", *plugins, *options, tests, cwd=tmp_path, env=environment, timeout=2400)
+    print(summary := output.splitlines()[-1])
+    assert "passed" in summary
 
 
 def test_langgraph(location):

@@ -1,0 +1,68 @@
+"""kombu's transport. A connection has no socket of its own: all share the process's client."""
+
+import os
+from typing import Any
+
+from kombu.exceptions import OperationalError
+from kombu.transport import virtual
+
+import distkv
+
+from ._channel import Channel, Declared
+from ._inbox import Inbox
+from ._routes import Routes
+from ._store import TRANSIENT, Store, shown
+
+
+class Transport(virtual.Transport):
+    """The broker for `distkv://` URLs."""
+
+    Channel = Channel
+    can_parse_url = True
+    driver_type = driver_name = "distkv"
+    implements = virtual.Transport.implements.extend(
+        asynchronous=True, exchange_type=frozenset(["direct", "topic", "fanout"])
+    )
+    # A declaration conflicts only if others have changed the same exchange for its whole timeout.
+    connection_errors: tuple[Any, ...] = (*virtual.Transport.connection_errors, *TRANSIENT, distkv.ConflictError)
+    # kombu wraps the failure of a producer's first connection, which the retry policy must cover too.
+    recoverable_connection_errors = (*connection_errors, OperationalError)
+
+    def __init__(self, client: Any, **keywords: Any) -> None:
+        super().__init__(client, **keywords)
+        self.store = Store(client.hostname, client.transport_options)
+        self.routes = Routes(self.store)
+        self.declared: dict[str, Declared] = {}
+        self._inboxes = {os.getpid(): Inbox()}
+
+    @property
+    def inbox(self) -> Inbox:
+        """This process's deliveries. A forked child must not touch its parent's event loop."""
+        return self._inboxes.get(os.getpid()) or self._inboxes.setdefault(os.getpid(), Inbox())
+
+    def establish_connection(self) -> Any:
+        # Health checks rely on this failing during an outage.
+        self.store.client.get(self.store.prefix)
+        return super().establish_connection()
+
+    def close_connection(self, connection: Any) -> None:
+        try:
+            super().close_connection(connection)
+        finally:
+            self.inbox.detach()
+
+    def drain_events(self, connection: Any, timeout: float | None = None, **_: Any) -> None:
+        if not self.inbox.run_one(timeout):
+            raise TimeoutError("no message arrived in time")
+
+    def register_with_event_loop(self, connection: Any, loop: Any) -> None:
+        self.inbox.attach(loop)
+
+    def unregister_from_event_loop(self, connection: Any, loop: Any) -> None:
+        self.inbox.detach()
+
+    def driver_version(self) -> str:
+        return distkv.__version__
+
+    def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
+        return shown(uri, include_password)
