@@ -7,17 +7,13 @@ import argparse
 import multiprocessing
 import os
 import random
-import shutil
-import socket
 import sqlite3
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 
 import django
@@ -25,32 +21,11 @@ import redis
 from django.conf import settings
 from django.core.cache import caches
 from django.core.management import call_command
+from redis_server import redis_server
 
 BACKENDS = ("distkv", "sqlite", "redis")
 KEYS = 10_000
 TURN_SECONDS = 0.5
-
-
-@contextmanager
-def redis_server(program: str, directory: str) -> Iterator[int]:
-    """Runs a server, and yields its port."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
-    flags = ["--bind", "127.0.0.1", "--port", str(port), "--appendonly", "yes", "--appendfsync", "always", "--save", ""]
-    with subprocess.Popen([program, *flags], cwd=directory, stdout=subprocess.DEVNULL) as server:
-        try:
-            deadline = time.monotonic() + 30
-            while True:
-                try:
-                    redis.Redis("127.0.0.1", port).ping()
-                    break
-                except redis.ConnectionError:
-                    if server.poll() is not None or time.monotonic() > deadline:
-                        raise
-                    time.sleep(0.05)
-            yield port
-        finally:
-            server.kill()
 
 
 def configure(directory: str, port: int) -> None:
@@ -92,15 +67,11 @@ def main() -> int:
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--turns", type=int, default=11, help="turns of each backend and load, after two for warm-up")
     args = parser.parse_args()
-    program = shutil.which("valkey-server") or shutil.which("redis-server")
-    if program is None:
-        sys.exit("put valkey-server or redis-server on PATH: install Debian's or conda-forge's package of that name")
-    print(subprocess.check_output([program, "--version"], text=True).strip())
     print(f"SQLite {sqlite3.sqlite_version}, Django {django.__version__}, redis-py {redis.__version__}")
     slower = False
     with (
         tempfile.TemporaryDirectory() as directory,
-        redis_server(program, directory) as port,
+        redis_server(directory) as port,
         ProcessPoolExecutor(args.workers, multiprocessing.get_context("fork"), configure, (directory, port)) as pool,
     ):
 
