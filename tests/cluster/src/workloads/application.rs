@@ -87,7 +87,7 @@ impl Application {
         application
     }
 
-    fn spawn(
+    pub(super) fn spawn(
         &mut self,
         endpoints: &str,
         name: &'static str,

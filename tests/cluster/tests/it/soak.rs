@@ -308,7 +308,7 @@ fn troubles_without_end_lose_nothing_and_leave_nothing_behind() {
     let authority = Authority::new(stage.path());
     let seats = seats.map(|seat| authority.secure(seat)).collect();
     let cluster = Cluster::found(seats, &[&FLAGS[..], &[&authority.node_flag()]].concat());
-    let application = Application::start(&cluster.endpoints());
+    let application = Application::start(&cluster.endpoints()).with_orders(&cluster.endpoints());
     let mix = Mix::start(&cluster.endpoints(), MixPlan::seeded("soak", seed));
     let mut soak = Soak {
         stage: &stage,
