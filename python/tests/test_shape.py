@@ -14,9 +14,11 @@ import pytest
 from distkv import _errors, _native
 
 
-def test_the_stubs_are_true() -> None:
+def test_the_stubs_are_true(tmp_path: Path) -> None:
+    config = tmp_path / "mypy.ini"
+    config.write_text("[mypy]\n[mypy-celery.*]\nignore_missing_imports = true\n")  # Celery has no types
     checked = subprocess.run(
-        [sys.executable, "-m", "mypy.stubtest", "distkv"],
+        [sys.executable, "-m", "mypy.stubtest", "--mypy-config-file", str(config), "distkv"],
         capture_output=True,
         text=True,
         timeout=300,
