@@ -6,6 +6,7 @@ import threading
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import distkv
 import kombu
@@ -14,6 +15,7 @@ from celery import Celery, exceptions
 from celery.app.task import Context
 from distkv.contrib import _namespace
 from distkv.contrib.celery import _routes
+from distkv.contrib.celery._background import Outbox
 from distkv.contrib.celery._chords import Chord
 from distkv.contrib.celery._store import Store
 
@@ -217,3 +219,24 @@ def test_one_task_of_a_chord_sends_the_body_whatever_is_repeated(store):
     chord.delete()
     assert store.client.count(store.prefix) == 0
     assert not any(chord.report(task, task) for task in tasks)
+
+
+@pytest.fixture
+def unavailable():
+    return Mock(side_effect=distkv.UnavailableError("no quorum"))
+
+
+def test_a_closed_outbox_stops_retrying(unavailable):
+    outbox, later = Outbox(), Mock()
+    outbox.submit(unavailable)
+    outbox.submit(later)
+    outbox.close()
+    until(lambda: not outbox._running)
+    later.assert_not_called()
+
+
+def test_a_producer_of_a_chord_does_not_wait_for_an_outage_to_end(app, unavailable, monkeypatch):
+    monkeypatch.setattr(Chord, "set_size", unavailable)
+    with pytest.raises(distkv.UnavailableError):
+        app.backend.set_chord_size("g", 1)
+    unavailable.assert_called_once()

@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from typing import Any, TypeVar, cast
 
-from celery import exceptions, states
+from celery import current_task, exceptions, states
 from celery.backends.base import KeyValueStoreBackend
 from celery.canvas import maybe_signature
 from celery.result import GroupResult, result_from_tuple
@@ -79,7 +79,7 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]  # Celery has no type
 
         gave_up, self._gave_up = self._gave_up, False
         try:
-            return cast(_T, retry_over_time(call, errors, arguments, errback=pause, **self._retry_policy))
+            return cast(_T, retry_over_time(call, errors, arguments, errback=pause, **self._retry_policy))  # type: ignore[no-untyped-call]
         except errors:
             self._gave_up = not gave_up
             raise
@@ -200,7 +200,10 @@ class Backend(KeyValueStoreBackend):  # type: ignore[misc]  # Celery has no type
             self._chord(group_id).set_header(self.encode(self.app.GroupResult(*header_result_args).as_tuple()))
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        self._retried(self._chord(group_id).set_size, chord_size)
+        if current_task:
+            self._retried(self._chord(group_id).set_size, chord_size)
+        else:  # a producer must not wait for minutes
+            self._chord(group_id).set_size(chord_size)
 
     def add_to_chord(self, group_id: str, result: Any) -> None:
         self._chord(group_id).grow()

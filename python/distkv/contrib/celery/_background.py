@@ -1,4 +1,4 @@
-"""Writes on a thread, so that an outage blocks neither a worker's time limits nor its shutdown."""
+"""Writes on a thread, so that an outage does not block a worker's event loop."""
 
 import threading
 import time
@@ -129,7 +129,12 @@ class Acknowledger(_Writer[_Request]):
 class Outbox(_Writer[Callable[[], None]]):
     """Sends a worker's events and replies, which Celery would retry in its event loop without a limit."""
 
-    _dropping = False
+    _dropping = _closed = False
+
+    def close(self) -> None:
+        """Sends what is pending. During an outage, that is dropped."""
+        self.flush()
+        self._closed = True
 
     def submit(self, send: Callable[[], None]) -> None:
         """If the outbox is full, this waits, or drops the message during an outage."""
@@ -142,7 +147,7 @@ class Outbox(_Writer[Callable[[], None]]):
 
     def _write(self, requests: list[Callable[[], None]]) -> int:
         try:
-            self._retry(requests[0], lambda: False)
+            self._retry(requests[0], lambda: self._closed)
         except Exception as error:
             log.warning("cannot send an event or a reply: %s", str(error))
-        return 1
+        return len(self._pending) if self._closed and self._failing else 1

@@ -52,7 +52,7 @@ class Channel(virtual.Channel):
         self._routes: Routes = connection.routes
         self._declared: dict[str, Declared] = connection.declared
         self._state = _PerProcess(Acknowledger(self._store))
-        super().__init__(connection, **keywords)
+        super().__init__(connection, **keywords)  # type: ignore[no-untyped-call]
         if isinstance(self.claim_ttl, int | float) and not self.claim_ttl >= 0.1:
             raise ValueError("claim_ttl must be at least 0.1 seconds")
 
@@ -78,13 +78,13 @@ class Channel(virtual.Channel):
             temporary = options.get("auto_delete") or options.get("exclusive")
             declared.lifetime = (options.get("arguments") or {}).get("x-expires", 0) / 1000 if temporary else None
             self._declare(declared)
-        return super().queue_declare(queue, passive, **options)
+        return super().queue_declare(queue, passive, **options)  # type: ignore[no-untyped-call]
 
     def queue_bind(
         self, queue: str, exchange: str | None = None, routing_key: str = "", arguments: Any = None, **_: Any
     ) -> None:
         exchange = exchange or "amq.direct"
-        kind, declared = self.typeof(exchange), self._declared.setdefault(queue, Declared(queue))
+        kind, declared = self.typeof(exchange), self._declared.setdefault(queue, Declared(queue))  # type: ignore[no-untyped-call]
         fanout = kind.type == "fanout"
         if fanout and queue.endswith(".pidbox") and declared.lifetime is not None and not declared.bindings:
             # Workers with the same name each get a command, and none gets those that its predecessor missed.
@@ -133,7 +133,7 @@ class Channel(virtual.Channel):
         return self._store.purge(self._stored_name(queue))
 
     def basic_publish(self, message: dict[str, Any], exchange: str, routing_key: str, **_: Any) -> None:
-        self._inplace_augment_message(message, exchange, routing_key)
+        self._inplace_augment_message(message, exchange, routing_key)  # type: ignore[no-untyped-call]
         transient = message["properties"].get("delivery_mode") == Exchange.TRANSIENT_DELIVERY_MODE
         if transient and "task" not in message["headers"] and _worker.is_caller():
             self._local.outbox.submit(lambda: self._route(message, exchange, routing_key))
@@ -214,5 +214,5 @@ class Channel(virtual.Channel):
                 self.basic_cancel(tag)
             self.basic_recover(requeue=True)
             self._local.acknowledger.flush(through_outage=True)
-            self._local.outbox.flush()
-        super().close()
+            self._local.outbox.close()
+        super().close()  # type: ignore[no-untyped-call]

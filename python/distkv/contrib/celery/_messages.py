@@ -21,7 +21,7 @@ _INVALID_JOB_DELAY = 3600.0
 
 def put(queue: distkv.Queue, message: dict[str, Any]) -> None:
     """Adds a message. A task with a distant ETA waits in the store, not in a worker's memory."""
-    queue.put(json.dumps(message), delay=_delay(message["headers"]))
+    queue.put(json.dumps(message), delay=_delay(message["headers"]))  # type: ignore[no-untyped-call]
 
 
 def _delay(headers: dict[str, Any]) -> float:
@@ -40,7 +40,7 @@ def claim(channel: Any, queue: distkv.Queue, wait: float) -> tuple[distkv.Job, A
     """Claims a job, and returns it with its `kombu.Message`. A job that is not a message is postponed."""
     while job := queue.claim(wait, ttl=channel.claim_ttl, max_attempts=_NO_LIMIT):
         try:
-            raw = json.loads(job.value)
+            raw = json.loads(job.value)  # type: ignore[no-untyped-call]
             # The producer's tag is the same in each queue of a fanout, and in each attempt.
             raw["properties"]["delivery_tag"] = f"{job.id}.{job.attempts}"
             raw["properties"]["delivery_info"]["redelivered"] = job.attempts > 1

@@ -29,7 +29,7 @@ class Transport(virtual.Transport):
     recoverable_connection_errors = (*connection_errors, OperationalError)
 
     def __init__(self, client: Any, **keywords: Any) -> None:
-        super().__init__(client, **keywords)
+        super().__init__(client, **keywords)  # type: ignore[no-untyped-call]
         self.store = Store(client.hostname, client.transport_options)
         self.routes = Routes(self.store)
         self.declared: dict[str, Declared] = {}
@@ -43,11 +43,11 @@ class Transport(virtual.Transport):
     def establish_connection(self) -> Any:
         # Health checks rely on this failing during an outage.
         self.store.client.get(self.store.prefix)
-        return super().establish_connection()
+        return super().establish_connection()  # type: ignore[no-untyped-call]
 
     def close_connection(self, connection: Any) -> None:
         try:
-            super().close_connection(connection)
+            super().close_connection(connection)  # type: ignore[no-untyped-call]
         finally:
             self.inbox.detach()
 
