@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Presence;
+use super::leader_backoff::LeaderBackoff;
 use crate::metadata::{Change, Decision, Metadata, State};
 use crate::rpc::message::{self, executed, reply, request};
 use crate::rpc::{Pool, convert};
@@ -65,6 +66,8 @@ pub(crate) struct ClusterView {
     pub(crate) presence: Presence,
     /// The latest health report of each member with a link.
     pub(crate) vitals: Mutex<BTreeMap<NodeId, Vitals>>,
+    /// The members that failed too recently to be given leadership.
+    pub(crate) leader_backoff: Mutex<LeaderBackoff>,
     /// When the access policy here was last known to be the latest.
     pub(crate) policy_confirmed: Mutex<Option<Instant>>,
 }

@@ -11,6 +11,7 @@
 mod cluster_view;
 mod departure;
 mod disk;
+mod leader_backoff;
 mod presence;
 
 use std::sync::Arc;

@@ -390,6 +390,7 @@ impl Ground {
             metadata,
             presence: Presence::new(&self.config, !resumed),
             vitals: Mutex::default(),
+            leader_backoff: Mutex::default(),
             policy_confirmed: Mutex::default(),
         });
         let (stalled, corrupt_metadata) = (AtomicBool::new(false), AtomicBool::new(false));

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::leader_backoff::LeaderBackoff;
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
 use crate::node::storage::space::Level;
@@ -40,18 +39,18 @@ pub(super) struct Transfers {
     resting: BTreeMap<PartitionId, Instant>,
     /// The same for the metadata group.
     asked: Option<Instant>,
-    backoff: LeaderBackoff,
 }
 
 impl Transfers {
     /// Starts the transfers that are due for the replicas in `led`.
     pub(super) async fn step(&mut self, cluster: &ClusterView, disk: &Disk, led: &[Arc<Replica>]) {
-        let Transfers { resting, asked, backoff } = self;
-        let state = cluster.state();
-        backoff.update(
+        let Transfers { resting, asked } = self;
+        let (state, linked, stalled) =
+            (cluster.state(), cluster.reachable(), cluster.stalled_peers());
+        cluster.leader_backoff.lock().update(
             |it| state.members.contains_key(it),
-            &cluster.reachable(),
-            &cluster.stalled_peers(),
+            &linked,
+            &stalled,
         );
         let full = disk.space.level() > Level::Plenty;
         if full || disk.is_stalled() {
@@ -60,13 +59,13 @@ impl Transfers {
             hand_away(cluster, led, max_latency, resting).await;
             hand_away_map(cluster, max_latency, asked).await;
         } else {
-            hand_over_preferred(cluster, led, backoff, resting).await;
+            hand_over_preferred(cluster, led, resting).await;
         }
     }
 }
 
-/// Who may take over each of these, where anybody may: a voter that stays, has room on its disk and nearly all
-/// of the log, and says itself that it can lead; the preferred one first. And whether some did not say.
+/// The next leader of each partition that has a candidate, and whether a node did not answer. A candidate is a voter that
+/// stays, has disk space and nearly all of the log, and confirms that it can lead.
 pub(super) async fn heirs(
     cluster: &ClusterView,
     led: &[Arc<Replica>],
@@ -86,12 +85,11 @@ pub(super) async fn heirs(
     }
     let Ready { able, silent } =
         ready(cluster, wanted.iter().map(|(_, other)| *other), max_latency).await;
-    // The preferred ones come last, and win.
     wanted.retain(|(_, other)| able.contains(&other.id));
-    wanted.sort_by_key(|(partition, other)| {
-        let placed = state.table.assignment(*partition);
-        let preferred = placed.and_then(|placed| placed.preferred);
-        (preferred == Some(other.node), Reverse(other.id))
+    // The last entry of each partition ends up in the map.
+    wanted.sort_by_cached_key(|(partition, other)| {
+        let preferred = state.table.assignment(*partition).and_then(|placed| placed.preferred);
+        (cluster.leader_backoff.lock().rank(other.node, preferred), Reverse(other.id))
     });
     (wanted.into_iter().map(|(partition, other)| (partition, other.id)).collect(), silent)
 }
@@ -173,7 +171,6 @@ async fn hand_away_map(cluster: &ClusterView, max_latency: Duration, asked: &mut
 async fn hand_over_preferred(
     cluster: &ClusterView,
     led: &[Arc<Replica>],
-    backoff: &LeaderBackoff,
     resting: &mut BTreeMap<PartitionId, Instant>,
 ) {
     let (state, roomy) = (cluster.state(), cluster.roomy());
@@ -185,9 +182,9 @@ async fn hand_over_preferred(
             continue;
         }
         let target = state.table.assignment(partition).and_then(|assignment| {
-            let node = assignment
-                .preferred
-                .filter(|node| *node != cluster.node && backoff.allows(*node))?;
+            let node = assignment.preferred.filter(|node| {
+                *node != cluster.node && cluster.leader_backoff.lock().allows(*node)
+            })?;
             assignment.replica_on(node)
         });
         let Some(target) = target else { continue };
@@ -255,6 +252,10 @@ async fn heir_of_map(cluster: &ClusterView, max_latency: Duration) -> Option<Rep
             && voters.contains(&member.metadata)
             && group.follows_closely(member.metadata)
     });
-    let others = others.map(|one| placement::Replica { id: one.metadata, node: one.node });
-    ready(cluster, others, max_latency).await.able.first().copied()
+    let mut others =
+        Vec::from_iter(others.map(|one| placement::Replica { id: one.metadata, node: one.node }));
+    let Ready { able, .. } = ready(cluster, others.iter().copied(), max_latency).await;
+    others.retain(|other| able.contains(&other.id));
+    let backoff = cluster.leader_backoff.lock();
+    others.iter().max_by_key(|it| (backoff.rank(it.node, None), Reverse(it.id))).map(|it| it.id)
 }

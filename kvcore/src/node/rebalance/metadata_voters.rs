@@ -143,7 +143,13 @@ pub(crate) async fn tend(cluster: &ClusterView, probation: &BTreeSet<NodeId>) ->
     if (now.joint || voters != now.voters) && !premature && arrived && group.has_majority(&voters) {
         if !voters.contains(&group.tag().replica) {
             // Another one does the rest: a leader that changed its own part away could not finish.
-            if let Some(target) = voters.intersection(&now.voters).copied().find(able) {
+            let failed_recently = |id: &ReplicaId| {
+                let member = state.members.values().find(|it| it.metadata == *id);
+                member.is_some_and(|it| !cluster.leader_backoff.lock().allows(it.node))
+            };
+            let target =
+                voters.intersection(&now.voters).copied().filter(able).min_by_key(failed_recently);
+            if let Some(target) = target {
                 return group.hand_over(target).await;
             }
             voters.insert(group.tag().replica);

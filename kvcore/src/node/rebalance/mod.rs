@@ -3,7 +3,7 @@
 //! - `plan` computes the target placement and the steps to it.
 //! - `scheduler` starts moves on the metadata leader, within the limits of `capacity`.
 //! - `executor` runs each move on its partition's leader.
-//! - `leadership` transfers leadership; `leader_backoff` delays its return to a node that has failed.
+//! - `leadership` transfers leadership.
 //! - `skew` adds the exchanges that uneven bytes and request rates call for.
 //! - `split_policy` chooses the splits that the scheduler starts.
 //! - `catch_up` abandons moves whose target does not catch up.
@@ -14,7 +14,6 @@ pub(super) mod capacity;
 pub(super) mod catch_up;
 mod dead_members;
 pub(super) mod executor;
-mod leader_backoff;
 pub(super) mod leadership;
 pub(super) mod metadata_voters;
 pub(super) mod plan;

@@ -15,7 +15,7 @@ const RESET: Duration = Duration::from_secs(900);
 
 /// What one node has seen of its peers.
 #[derive(Default)]
-pub(super) struct LeaderBackoff {
+pub(crate) struct LeaderBackoff {
     /// For each node that has failed recently: when it was last seen failing, and for how long it must then be healthy.
     delays: BTreeMap<NodeId, (Instant, Duration)>,
     /// The nodes that were linked and not stalled at the last update.
@@ -24,7 +24,7 @@ pub(super) struct LeaderBackoff {
 
 impl LeaderBackoff {
     /// Records the state of the members. A failure during the delay only restarts it.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         is_member: impl Fn(&NodeId) -> bool,
         linked: &BTreeSet<NodeId>,
@@ -49,9 +49,14 @@ impl LeaderBackoff {
     }
 
     /// Whether the node may get its leaderships back.
-    pub(super) fn allows(&self, node: NodeId) -> bool {
+    pub(crate) fn allows(&self, node: NodeId) -> bool {
         self.delays.get(&node).is_none_or(|(seen, delay)| seen.elapsed() >= *delay)
             || planted(Bug::NoLeaderBackoff)
+    }
+
+    /// Orders the candidates when a leader must go, the best one highest. A node that has failed recently is the last choice.
+    pub(crate) fn rank(&self, node: NodeId, preferred: Option<NodeId>) -> impl Ord + use<> {
+        (self.allows(node), preferred == Some(node))
     }
 }
 
@@ -77,6 +82,16 @@ mod tests {
             backoff.update(|_| true, &node, &none);
         }
         recovered.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_preferred_node_is_the_last_choice_during_its_delay() {
+        let (mut backoff, [preferred, other]) = (LeaderBackoff::default(), [1, 2].map(NodeId));
+        backoff.update(|_| true, &[preferred, other].into(), &[preferred].into());
+        let rank = |node| backoff.rank(node, Some(preferred));
+        assert!(rank(preferred) < rank(other));
+        tokio::time::advance(FIRST).await;
+        assert!(rank(preferred) > rank(other));
     }
 
     #[tokio::test(start_paused = true)]
