@@ -1,5 +1,6 @@
 """Released clients use grouped keys correctly. Those that do not know key groups may fail explicitly instead."""
 
+import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -137,6 +138,16 @@ def test_old_clients_watch_and_back_up_grouped_keys(release: Release, cluster: C
         assert restored.queue("mail").stats().ready == 1
 
 
+def run_worker(cluster: Cluster) -> None:
+    """Asks for batches of jobs, which older nodes and lower feature levels answer with one job each."""
+    stop = threading.Event()
+    together = threading.Barrier(4, stop.set, timeout=60)
+    with distkv.connect(cluster.endpoints, timeout=60) as client:
+        client.queue("busy").put_many(["value"] * 4)
+        client.work(dict.fromkeys(["busy", "idle"], lambda _: together.wait()), concurrency=4, stop=stop)
+        assert [queue.name for queue in client.queues()] == [b"mail"]
+
+
 @releases_with_key_groups
 def test_versions_share_key_groups_and_queues_during_an_upgrade(release: Release, tmp_path: Path) -> None:
     with Cluster(tmp_path, 1) as cluster:
@@ -148,6 +159,7 @@ def test_versions_share_key_groups_and_queues_during_an_upgrade(release: Release
                 connection = ("--endpoints", cluster.endpoints, "--timeout=60")
                 assert run(binary, "queue", "run", "mail", "--wait=60", *connection, "--", "cat") == "value"
                 cluster.cli(binary, *ENQUEUE)
+            run_worker(cluster)
 
         cluster.bootstrap(release.binary)
         for command in (COLOCATE, ENQUEUE, ("put", "user/1/name", "Ada")):

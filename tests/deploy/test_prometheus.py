@@ -57,6 +57,7 @@ def test_the_dashboard_and_rules_have_data(cluster, prometheus, examples):
     # After the first scrape, so that rates and quantiles see an increase.
     cluster.cli("put", "key", "value")
     cluster.cli("get", "key")
+    cluster.cli("queue", "put", "mail", "value")
     for node in cluster.nodes:
         status, text = node.http.get("/metrics")
         assert status == 200

@@ -292,7 +292,7 @@ impl Client {
     }
 
     /// Starts something; with `at_once` as far as it goes on the caller's own thread.
-    fn begin<T, F>(&self, work: impl FnOnce(client::Client) -> F, at_once: bool) -> Op<T>
+    pub(super) fn begin<T, F>(&self, work: impl FnOnce(client::Client) -> F, at_once: bool) -> Op<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,

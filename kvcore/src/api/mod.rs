@@ -41,10 +41,11 @@ pub use config::input::{parse_duration, resolve_path};
 pub use config::location::Location;
 pub use config::options::{CallOptions, ClientOptions, Prefer, ScanOptions};
 pub use config::settings::{Setting, SettingScope, SettingType, SettingValue, Settings};
+pub use coordination::job::Job;
 pub use coordination::lease::{Lease, LeaseOptions};
 pub use coordination::lock::{Lock, LockOptions};
-pub use coordination::queue::Job;
 pub use coordination::watch::{Watch, WatchOptions};
+pub use coordination::worker::Worker;
 pub use execution::op::{Op, may_wait};
 #[doc(hidden)]
 pub use execution::scoped::Scoped;
@@ -90,10 +91,11 @@ pub use crate::types::config::{
     BackupSchedule, Credentials, Founding, NodeConfig, NodeOptions, Rescale, Retune, Scaling,
     ScrubConfig, StorageConfig, Timers, TlsConfig, Tuning,
 };
+pub use crate::types::consumer::{ClaimOptions, JobOutcome, WorkerOptions};
 pub use crate::types::expiry::{Expiry, Fence, LeaseId, Ttl, TtlOptions, ttl_from_seconds};
 pub use crate::types::key_groups::Colocation;
 pub use crate::types::limits;
-pub use crate::types::queue::{ClaimOptions, DeadJob, QueueStats};
+pub use crate::types::queue::{DEDUP_WINDOW, DeadJob, QueueInfo, QueueStats};
 pub use crate::types::transaction::Check;
 pub use crate::types::{
     Change, ClusterId, Consistency, Error, Kind, Limits, NodeId, PartitionId, Result, Revision,

@@ -1,7 +1,7 @@
 //! The owner of a client's long-running tasks: those of watches, leases and locks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -10,9 +10,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::coordination::claim::Job;
-use super::coordination::claim_callers::Callers;
 use super::operations::Client;
+use super::queues::claim::Job;
+use super::queues::claim_callers::Callers;
+use super::queues::unfinished::Unfinished;
+use super::queues::warnings::Warnings;
 use super::transaction::validate::DeletionCounts;
 use super::watch::Hub;
 use crate::types::Result;
@@ -27,11 +29,11 @@ pub(super) struct Background {
     /// Whether a node has reported that a write removed an expiry.
     pub(super) removed_expiry: AtomicBool,
     pub(super) deletion_counts: DeletionCounts,
-    /// Orders the ids of jobs within a millisecond.
-    pub(super) jobs: AtomicU16,
-    /// The time in the latest job id.
-    pub(super) job_time_ms: Mutex<u64>,
+    /// The time and the counter in the latest job id.
+    pub(super) latest_job: Mutex<(u64, u16)>,
+    pub(super) unfinished: Unfinished,
     pub(super) claims: Callers<Result<Option<Job>>>,
+    pub(super) warnings: Warnings,
     pub(super) hub: Hub,
     /// Each task that may have something to release holds a clone.
     releasing: Arc<()>,
@@ -45,9 +47,10 @@ impl Default for Background {
             tasks: Mutex::new(Some(JoinSet::new())),
             removed_expiry: AtomicBool::default(),
             deletion_counts: DeletionCounts::default(),
-            jobs: AtomicU16::default(),
-            job_time_ms: Mutex::default(),
+            latest_job: Mutex::default(),
+            unfinished: Unfinished::default(),
             claims: Callers::default(),
+            warnings: Warnings::default(),
             hub: Hub::default(),
             releasing: Arc::default(),
             closing: watch::Sender::new(false),

@@ -3,6 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
+use crate::types::expiry::Fence;
+use crate::types::queue::JobId;
+
 /// The longest that a call waits for its warning to be written.
 const TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -32,11 +35,21 @@ pub enum Misuse {
     GlobInGrant,
     /// A prefix that looks like a glob is watched, or matched no key.
     GlobInPrefix,
+    /// A prefix that does not name queues deleted a job.
+    DeletedJob,
+    /// A consumer waits for a job while an earlier one of its jobs stays claimed.
+    UnfinishedJob,
 }
 
 impl Misuse {
     pub(crate) fn note_failed_try_lock() {
         TRY_LOCK_FAILED.store(true, Ordering::Relaxed);
+    }
+
+    /// The warning for deleting a key without naming it, if it belongs to a lock or a queue.
+    pub fn of_deleting(key: &[u8]) -> Option<Misuse> {
+        let of_job = || JobId::queue_of(key).map(|_| Misuse::DeletedJob);
+        Fence::is_lock_key(key).then_some(Misuse::DeletedLock).or_else(of_job)
     }
 
     /// The warning. A null fence has none until a `try_lock` has failed, because programs also pass on optional fences.
@@ -66,6 +79,12 @@ impl Misuse {
             }
             Misuse::GlobInPrefix => {
                 "`*` is not a wildcard, so this prefix matches only keys that have a literal `*` there; give a prefix such as `logs/` instead of `logs/*`"
+            }
+            Misuse::DeletedJob => {
+                "a bulk delete removes the jobs of a queue; use delete_prefix_keeping_locks_and_jobs, clear(keep_jobs=True) in Python, or --keep-jobs"
+            }
+            Misuse::UnfinishedJob => {
+                "a consumer waits in claim while a job that it claimed earlier is neither acknowledged nor retried, so nobody else gets that job; unless another thread is working on it, end each job on every path, or use the queue's worker"
             }
             Misuse::DeletedLock => {
                 "a bulk delete removes a held lock or leadership, so a second holder can acquire it; use delete_prefix_keeping_locks, clear(keep_locks=True) in Python, or --keep-locks"

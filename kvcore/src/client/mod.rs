@@ -6,7 +6,7 @@
 //! - `routing` finds the node for a request, and `batching` combines concurrent requests.
 //! - `kv` has gets, scans and operations on many keys, and `key_groups` declares rules.
 //! - `transaction` collects reads and writes for one commit.
-//! - `coordination` has TTLs, leases, locks and queues, and `recovery` backup and restore.
+//! - `coordination` has TTLs, leases and locks, `queues` jobs and workers, and `recovery` backup and restore.
 //! - `watch` delivers changes. `background` owns the tasks of watches and renewals.
 //! - `operator` sends the requests of operators.
 //! - `misuse` warns about calls that are valid but usually a mistake.
@@ -22,6 +22,7 @@ mod kv;
 mod misuse;
 mod operations;
 mod operator;
+mod queues;
 mod recovery;
 mod retry;
 mod routing;
@@ -31,14 +32,16 @@ mod watch;
 
 pub use batching::read_batcher::ReadResult;
 pub use batching::waiter::{Sending, Waiter};
-pub use coordination::claim::Job;
-pub use coordination::queue::Claim;
 pub use coordination::renewal::{Holder, Renewal};
 pub use kv::get::Found;
 pub use kv::multi_key::Grouping;
+pub use kv::prefix::Keep;
 pub use kv::scan::{Pair, Query, Scan, behind, key_range};
 pub use misuse::Misuse;
 pub use operations::{Attempt, Client, revision};
+pub use queues::claim::Job;
+pub use queues::end::Claim;
+pub use queues::worker::{Run, Worker};
 pub use recovery::{PrefixRestoreOptions, RestoredPrefix};
 pub use routing::router::Router;
 pub(crate) use routing::router::RouterSeed;

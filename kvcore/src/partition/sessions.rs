@@ -56,6 +56,7 @@ impl Record {
         match &self.outcome {
             Outcome::Batch { outcomes } => ANSWER + outcomes.len() * ANSWER_PART,
             Outcome::Committed { results, .. } => ANSWER + results.len() * ANSWER_PART,
+            Outcome::ClaimedMany(jobs) => ANSWER + jobs.len() * ANSWER_PART,
             _ => ANSWER,
         }
     }

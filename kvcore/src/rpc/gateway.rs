@@ -216,6 +216,34 @@ pub trait QueuesFront: Send + Sync + 'static {
     /// Makes a dead job ready.
     fn requeue_job(&self, request: message::JobRequest, call: Call) -> Reply<message::JobResponse>;
 
+    /// Adds a job with a deduplication key.
+    fn enqueue_once(
+        &self,
+        request: message::EnqueueOnceRequest,
+        call: Call,
+    ) -> Reply<message::EnqueueResponse>;
+
+    /// Returns a claimed job without using up an attempt.
+    fn release_job(
+        &self,
+        request: message::ReleaseJobRequest,
+        call: Call,
+    ) -> Reply<message::ReleaseJobResponse>;
+
+    /// The queues that have jobs.
+    fn list_queues(
+        &self,
+        request: message::ListQueuesRequest,
+        call: Call,
+    ) -> Reply<message::ListQueuesResponse>;
+
+    /// Makes all dead jobs ready.
+    fn requeue_dead_jobs(
+        &self,
+        request: message::RequeueDeadJobsRequest,
+        call: Call,
+    ) -> Reply<message::RequeueDeadJobsResponse>;
+
     /// Deletes a job in any state.
     fn delete_job(&self, request: message::JobRequest, call: Call) -> Reply<message::JobResponse>;
 }

@@ -1,5 +1,5 @@
 //! The logged commands that carry elapsed time: TTLs, leases, locks and watches (feature level 4), restores (level 5),
-//! splits (level 6), increments that keep an expiry (level 8), key groups and queues (level 9).
+//! splits (level 6), increments that keep an expiry (level 8), key groups and queues (levels 9 and 12).
 
 use std::time::Duration;
 
@@ -83,6 +83,20 @@ pub enum Coordination<B = Bytes> {
         #[serde(skip)]
         wait_ms: u32,
     },
+    /// As `Claim`, for several jobs.
+    ClaimMany {
+        /// The prefix of the queue's keys.
+        queue: B,
+        /// The TTL of each claim.
+        ttl: Duration,
+        /// The attempt after which a job is dead.
+        max_attempts: u32,
+        /// The most jobs to claim.
+        count: u16,
+        /// How long the leader may wait for the first job. Not logged.
+        #[serde(skip)]
+        wait_ms: u32,
+    },
 }
 
 /// A step of a restore. Each can be repeated, and answers whether the partition still takes the backup's keys.
@@ -122,9 +136,9 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             Coordination::Acquire { key, .. } | Coordination::Increment { key, .. } => {
                 Some(Access::Write(key.as_ref()))
             }
-            Coordination::SetTtl { key, .. } | Coordination::Claim { queue: key, .. } => {
-                Some(Access::Read(key.as_ref()))
-            }
+            Coordination::SetTtl { key, .. }
+            | Coordination::Claim { queue: key, .. }
+            | Coordination::ClaimMany { queue: key, .. } => Some(Access::Read(key.as_ref())),
             _ => None,
         }
     }
@@ -145,7 +159,9 @@ impl<B: AsRef<[u8]>> Coordination<B> {
             | Coordination::Restore(..)
             | Coordination::Seal(_)
             | Coordination::CancelSplit(_) => 0,
-            Coordination::Claim { queue, .. } => bytes(queue),
+            Coordination::Claim { queue, .. } | Coordination::ClaimMany { queue, .. } => {
+                bytes(queue)
+            }
             Coordination::Declare(declaration) => declaration.rule.prefix.len(),
             Coordination::Expire { keys, .. } => keys.iter().map(bytes).sum(),
             Coordination::Subscribe { filter, .. } => bytes(&filter.key),

@@ -40,8 +40,11 @@ pub const QUOTAS: FeatureLevel = 10;
 /// Members can be ephemeral, change their zone and weight, and cancel a leave. The metadata schedules backups.
 pub const DEPLOYS: FeatureLevel = 11;
 
+/// Partitions log claims of several jobs.
+pub const CLAIM_BATCHES: FeatureLevel = 12;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = DEPLOYS;
+pub const SUPPORTED: FeatureLevel = CLAIM_BATCHES;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

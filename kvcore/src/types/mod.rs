@@ -27,6 +27,7 @@ pub mod command;
 pub mod condvar;
 pub mod config;
 pub mod consistency;
+pub mod consumer;
 pub mod coordination;
 mod copier;
 pub mod error;

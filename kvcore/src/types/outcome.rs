@@ -92,6 +92,8 @@ pub enum Outcome {
     Fenced(Counters),
     /// The job was claimed, and its state has this revision.
     Claimed(JobId, Revision),
+    /// These jobs were claimed, in this order.
+    ClaimedMany(Vec<(JobId, Revision)>),
 }
 
 /// The result of one write of a batch or transaction. Unlike [`Outcome`] it cannot nest, so corrupt bytes cannot

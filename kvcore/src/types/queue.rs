@@ -1,6 +1,7 @@
 //! Queues as keys. ADR 0028 describes the mechanism.
 //!
 //! A job is two keys in its queue's key group: `_queues/NAME/job/ID` has its value, and `_queues/NAME/state/ID` its state.
+//! A dead job may also have `_queues/NAME/error/ID`. `_queues/NAME/dedup/KEY` has the id of the job that was added with that key.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,12 +9,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::command::integer;
 use super::error::{Error, Kind, Result};
 use super::key_groups::QUEUES;
 
 const NAME_BYTES: usize = 200;
 const VALUE: &[u8] = b"job/";
 const STATE: &[u8] = b"state/";
+const ERROR: &[u8] = b"error/";
+const DEDUP: &[u8] = b"dedup/";
+const DEDUP_KEY_BYTES: usize = 1024;
+
+/// The default time for which a deduplication key prevents a second job.
+pub const DEDUP_WINDOW: Duration = Duration::from_secs(600);
+
+/// The most jobs that one command claims.
+pub(crate) const CLAIMED_JOBS: u16 = 256;
 
 /// The most dead jobs that one call lists.
 pub(crate) const LISTED_JOBS: u32 = 1000;
@@ -30,10 +41,36 @@ pub fn queue_prefix(name: &[u8]) -> Result<Bytes> {
     Ok([QUEUES, name, b"/"].concat().into())
 }
 
+/// The name in the prefix of a queue's keys; empty for other bytes.
+pub(crate) fn queue_name(prefix: &[u8]) -> &[u8] {
+    prefix.strip_prefix(QUEUES).and_then(|rest| rest.strip_suffix(b"/")).unwrap_or_default()
+}
+
+/// That name for logs and labels. Different names stay different.
+pub(crate) fn queue_label(prefix: &[u8]) -> String {
+    let name = queue_name(prefix);
+    str::from_utf8(name)
+        .map_or_else(|_| name.escape_ascii().to_string(), |text| text.escape_debug().to_string())
+}
+
 /// Checks that these bytes are the prefix of a queue's keys.
 pub(crate) fn check_queue_prefix(prefix: &[u8]) -> Result<()> {
-    let name = prefix.strip_prefix(QUEUES).and_then(|rest| rest.strip_suffix(b"/"));
-    queue_prefix(name.unwrap_or_default()).map(drop)
+    queue_prefix(queue_name(prefix)).map(drop)
+}
+
+/// Where a queue stores a deduplication key.
+pub(crate) fn dedup_key(queue: &[u8], key: &[u8]) -> Result<Bytes> {
+    if key.is_empty() || key.len() > DEDUP_KEY_BYTES {
+        let message = "a deduplication key must have 1 to 1024 bytes; use the id of the event that causes the job, or a hash";
+        return Err(Error::new(Kind::InvalidArgument, message).with("bytes", key.len()));
+    }
+    Ok([queue, DEDUP, key].concat().into())
+}
+
+/// A key as the prefix of its queue and the rest.
+fn split_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    let name = key.strip_prefix(QUEUES)?.iter().position(|byte| *byte == b'/')?;
+    key.split_at_checked(QUEUES.len() + name + 1)
 }
 
 /// Identifies a job. The ids of one producer sort by time.
@@ -76,19 +113,24 @@ impl JobId {
         [queue, STATE, self.to_string().as_bytes()].concat().into()
     }
 
+    pub(crate) fn error_key(self, queue: &[u8]) -> Bytes {
+        [queue, ERROR, self.to_string().as_bytes()].concat().into()
+    }
+
     /// The queue's prefix and the job, if this is the key of a job's state.
     pub(crate) fn of_state_key(key: &[u8]) -> Option<(&[u8], JobId)> {
         JobId::of_key(key, STATE)
     }
 
-    /// The queue's prefix, if this is either key of a job.
+    /// The queue's prefix, if this is a key of a job or a deduplication key.
     pub(crate) fn queue_of(key: &[u8]) -> Option<&[u8]> {
-        [VALUE, STATE].into_iter().find_map(|kind| Some(JobId::of_key(key, kind)?.0))
+        let (queue, rest) = split_key(key)?;
+        let of_job = [VALUE, STATE, ERROR].iter().any(|kind| JobId::of_key(key, kind).is_some());
+        (of_job || rest.starts_with(DEDUP)).then_some(queue)
     }
 
     fn of_key<'a>(key: &'a [u8], kind: &[u8]) -> Option<(&'a [u8], JobId)> {
-        let name = key.strip_prefix(QUEUES)?.iter().position(|byte| *byte == b'/')?;
-        let (queue, rest) = key.split_at_checked(QUEUES.len() + name + 1)?;
+        let (queue, rest) = split_key(key)?;
         Some((queue, JobId::parse(str::from_utf8(rest.strip_prefix(kind)?).ok()?).ok()?))
     }
 }
@@ -125,6 +167,11 @@ impl JobState {
         Some(JobState { phase, attempts: (integer / 10).try_into().ok()? })
     }
 
+    /// The state in a stored value, if it has this phase.
+    pub(crate) fn in_phase(value: &[u8], phase: Phase) -> Option<JobState> {
+        JobState::decode(integer(value)?).filter(|state| state.phase == phase)
+    }
+
     pub(crate) fn encode(self) -> Bytes {
         (u64::from(self.attempts) * 10 + self.phase as u64).to_string().into()
     }
@@ -147,6 +194,16 @@ pub struct QueueStats {
     pub oldest_age: Duration,
 }
 
+/// A queue that has jobs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct QueueInfo {
+    /// Its name.
+    pub name: Bytes,
+    /// Its jobs.
+    pub stats: QueueStats,
+}
+
 fn milliseconds<S: serde::Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_u64(time.as_millis().try_into().unwrap_or(u64::MAX))
 }
@@ -161,31 +218,11 @@ pub struct DeadJob {
     pub value: Bytes,
     /// How many times it was claimed.
     pub attempts: u32,
-}
-
-/// The options of a claim.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct ClaimOptions {
-    /// How long to wait for a job. By default there is no limit.
-    pub wait: Option<Duration>,
-    /// How long the claim lasts without a renewal: 30 s by default, and at least 0.1 s.
-    pub ttl: Duration,
-    /// A job that was claimed this often, 5 by default, and not acknowledged goes to the dead-letter list.
-    pub max_attempts: u32,
-    /// Only the consumer renews the claim, so one that hangs loses it.
-    pub manual_renewal: bool,
-}
-
-impl Default for ClaimOptions {
-    fn default() -> ClaimOptions {
-        ClaimOptions {
-            wait: None,
-            ttl: Duration::from_secs(30),
-            max_attempts: 5,
-            manual_renewal: false,
-        }
-    }
+    /// The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was reported, as when its
+    /// consumer crashed.
+    pub error: String,
+    /// When it went to the list, in milliseconds since 1970; 0 if the nodes are too old to say.
+    pub died_at_ms: u64,
 }
 
 #[cfg(test)]

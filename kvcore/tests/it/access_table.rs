@@ -69,6 +69,10 @@ const RPCS: &[(&str, &str, Needs)] = &[
     ("distkv.v1.Coordination.Lock", r#"{"name": "a2V5", "ttl_ms": 100}"#, Admin),
     // Their keys begin with `_queues/`.
     ("distkv.v1.Queues.Enqueue", QUEUE, Admin),
+    ("distkv.v1.Queues.EnqueueOnce", r#"{"job": {"queue": "a2V5"}, "key": "aw=="}"#, Admin),
+    ("distkv.v1.Queues.ReleaseJob", CLAIM, Admin),
+    ("distkv.v1.Queues.ListQueues", "{}", Admin),
+    ("distkv.v1.Queues.RequeueDeadJobs", QUEUE, Admin),
     ("distkv.v1.Queues.Claim", QUEUE, Admin),
     ("distkv.v1.Queues.RenewClaim", CLAIM, Admin),
     ("distkv.v1.Queues.Ack", CLAIM, Admin),

@@ -23,6 +23,7 @@ mod nodes;
 mod once;
 mod plain;
 mod protocol;
+mod queue_worker;
 mod queues;
 mod queues_service;
 mod read_batches;

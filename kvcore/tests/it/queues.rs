@@ -15,11 +15,11 @@ use crate::secure::{Secure, block_on, long};
 use crate::splits::split;
 use crate::watches::thin;
 
-const MAIL: Bytes = Bytes::from_static(b"mail");
-const NOW: Duration = Duration::ZERO;
-const HOUR: Duration = Duration::from_secs(3600);
+pub const MAIL: Bytes = Bytes::from_static(b"mail");
+pub const NOW: Duration = Duration::ZERO;
+pub const HOUR: Duration = Duration::from_secs(3600);
 
-fn enqueue(client: &Client, delay: Duration) -> String {
+pub fn enqueue(client: &Client, delay: Duration) -> String {
     client.enqueue(MAIL, "v".into(), delay, long()).wait().unwrap()
 }
 
@@ -29,12 +29,12 @@ fn options(wait: Duration) -> ClaimOptions {
     options
 }
 
-fn claim(client: &Client, wait: Duration) -> Option<Job> {
+pub fn claim(client: &Client, wait: Duration) -> Option<Job> {
     client.claim(MAIL, options(wait)).wait().unwrap()
 }
 
 /// The ready, delayed, claimed and dead jobs.
-fn counts(client: &Client) -> [u64; 4] {
+pub fn counts(client: &Client) -> [u64; 4] {
     let stats = client.queue_stats(MAIL, long()).wait().unwrap();
     [stats.ready, stats.delayed, stats.claimed, stats.dead]
 }
@@ -187,4 +187,93 @@ fn jobs_survive_splits_a_restart_and_restores() {
         assert_eq!(Vec::from_iter(jobs.iter().map(Job::id)), ids[2..]);
         node.close().unwrap();
     }
+}
+
+#[test]
+fn one_producers_jobs_keep_their_order_across_partitions() {
+    let cluster = Cluster::start(3, 4, true);
+    let (client, mut ids) = (thin(&cluster), Vec::new());
+    for order in 0..30 {
+        let outbox = |tx: &Transaction| {
+            tx.put(format!("Order/{order}").into(), "".into())?;
+            tx.enqueue(MAIL, "".into(), NOW)
+        };
+        ids.push(client.transact(outbox, long()).unwrap());
+        ids.extend(client.enqueue_many(MAIL, vec!["".into(); 2], NOW, long()).wait().unwrap());
+    }
+    let jobs = Vec::from_iter(std::iter::from_fn(|| claim(&client, NOW)));
+    assert_eq!(Vec::from_iter(jobs.iter().map(Job::id)), ids);
+    cluster.close();
+}
+
+#[test]
+fn a_deduplication_key_outlasts_its_job_until_the_window_ends() {
+    let cluster = Cluster::start(1, 4, false);
+    let client = thin(&cluster);
+    let once = |key: &'static str, window| {
+        client.enqueue_once(MAIL, "".into(), key.into(), window, NOW, long())
+    };
+    let ids = [(); 8].map(|()| once("long", HOUR)).map(|op| op.wait().unwrap());
+    claim(&client, NOW).unwrap().ack().wait().unwrap();
+    assert_eq!(ids.to_vec(), vec![once("long", HOUR).wait().unwrap(); 8]);
+    assert_eq!(client.queues(long()).wait().unwrap(), []);
+    let first = once("short", Duration::from_millis(50)).wait().unwrap();
+    eventually("the window ends", || once("short", HOUR).wait().unwrap() != first);
+    assert_eq!(counts(&client), [2, 0, 0, 0]);
+    cluster.close();
+}
+
+#[test]
+fn all_queues_are_listed_and_a_limited_number_have_metrics() {
+    let cluster = Cluster::start(1, 4, false);
+    let client = thin(&cluster);
+    let mut names = Vec::from_iter((0..150).map(|nth| Bytes::from(format!("q{nth}"))));
+    for name in &names {
+        client.enqueue(name.clone(), "".into(), NOW, long()).wait().unwrap();
+    }
+    names.push(Bytes::from_static(b"q1\n\xff"));
+    client.enqueue_many(names[150].clone(), vec!["".into(); 600], NOW, long()).wait().unwrap();
+    let mut once = options(NOW);
+    once.max_attempts = 1;
+    client.claim(names[150].clone(), once).wait().unwrap().unwrap().retry(NOW).wait().unwrap();
+    names.sort();
+    assert_eq!(
+        Vec::from_iter(client.queues(long()).wait().unwrap().into_iter().map(|it| it.name)),
+        names
+    );
+    let series =
+        ["queues_omitted", "queue_jobs_ready", r#"queue_jobs{queue="q1\\n\\xff",state="dead"}"#];
+    assert_eq!(series.map(|it| metric(cluster.node(0), it)), [51, 749, 1]);
+    assert_eq!(
+        cluster.node(0).metrics().wait().unwrap().matches("wait_seconds{queue=").count(),
+        100
+    );
+    cluster.close();
+}
+
+#[test]
+fn one_queue_is_restored_with_its_order_delays_and_errors() {
+    let dir = tempdir().unwrap();
+    let nodes = [(); 2].map(|()| start(None, Some(4)).unwrap());
+    let [source, target] = nodes.each_ref().map(|node| node.client().unwrap());
+    enqueue(&source, NOW);
+    for error in ["first", "last"] {
+        claim(&source, NOW).unwrap().fail(error.into()).wait().unwrap();
+    }
+    enqueue(&source, HOUR);
+    let ids = source.enqueue_many(MAIL, vec!["v".into(); 1000], NOW, long()).wait().unwrap();
+    source.enqueue("mail2".into(), "".into(), NOW, long()).wait().unwrap();
+    source.backup(dir.path().join("backup"), patient()).wait().unwrap();
+    let restored = ["_queues/", "_queues/mail/", "_queues/mail/"].map(|prefix| {
+        let restore =
+            target.restore_prefix(dir.path().join("backup"), prefix.into(), Default::default());
+        restore.wait().unwrap().restored
+    });
+    assert_eq!((restored, counts(&target)), ([0, 2005, 0], [1000, 1, 0, 1]));
+    let [before, after] =
+        [&source, &target].map(|it| it.dead_jobs(MAIL, 9, long()).wait().unwrap());
+    assert_eq!((&after, after[0].error.as_str()), (&before, "last"));
+    let jobs = [(); 40].map(|()| claim(&target, NOW).unwrap());
+    assert_eq!(jobs.map(|job| job.id()), ids[..40]);
+    nodes.iter().for_each(|node| node.close().unwrap());
 }

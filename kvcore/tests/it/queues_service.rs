@@ -7,9 +7,10 @@ use kvcore::rpc::message::kv_client::KvClient;
 use kvcore::rpc::message::queues_client::QueuesClient;
 use kvcore::rpc::message::{
     AckRequest, Attempt, ClaimRequest, ClaimResponse, Colocation, CommitCheck, CommitJobsRequest,
-    CountRequest, DeadJob, EnqueueRequest, ExpiringChange, GetQueueStatsRequest, JobClaim,
-    JobRequest, KeyCheck, ListColocationsRequest, ListDeadJobsRequest, NewJob, RenewClaimRequest,
-    RetryRequest, commit_check,
+    CountRequest, DeadJob, EnqueueOnceRequest, EnqueueRequest, ExpiringChange,
+    GetQueueStatsRequest, JobClaim, JobRequest, KeyCheck, ListColocationsRequest,
+    ListDeadJobsRequest, ListQueuesRequest, NewJob, ReleaseJobRequest, RenewClaimRequest,
+    RequeueDeadJobsRequest, RetryRequest, commit_check,
 };
 use tonic::Code;
 use tonic::transport::Channel;
@@ -113,17 +114,23 @@ fn an_expired_claim_is_refused_and_the_last_retry_makes_the_job_dead() {
         ] {
             let renew = RenewClaimRequest { claim: claim.clone(), ttl_ms: 0 };
             assert_eq!(client.renew_claim(renew).await.unwrap_err().code(), code);
-            let retry = RetryRequest { claim: claim.clone(), delay_ms: 0 };
+            let retry = RetryRequest { claim: claim.clone(), ..Default::default() };
             assert_eq!(client.retry(retry).await.unwrap_err().code(), code);
             assert_eq!(
                 client.ack(AckRequest { claim, attempt: None }).await.unwrap_err().code(),
                 code
             );
         }
-        client.retry(RetryRequest { claim: second, delay_ms: 0 }).await.unwrap();
+        client.release_job(ReleaseJobRequest { claim: second }).await.unwrap();
+        let last = claim(&mut client, 0).await.claim;
+        client
+            .retry(RetryRequest { claim: last, delay_ms: 0, error: "refused".into() })
+            .await
+            .unwrap();
         let list = ListDeadJobsRequest { queue: "mail".into(), limit: 0 };
         let dead = client.list_dead_jobs(list).await.unwrap().into_inner().jobs;
-        assert_eq!(dead, [DeadJob { id: id.clone(), value: "v".into(), attempts: 2 }]);
+        let (value, error, died_at_ms) = ("v".into(), "refused".into(), dead[0].died_at_ms.max(1));
+        assert_eq!(dead, [DeadJob { id: id.clone(), value, attempts: 2, error, died_at_ms }]);
         let job = JobRequest { queue: "mail".into(), id };
         for found in [true, false] {
             assert_eq!(client.requeue_job(job.clone()).await.unwrap().into_inner().found, found);
@@ -170,6 +177,33 @@ fn writes_acknowledgements_and_new_jobs_commit_together_and_once() {
         assert_eq!(count.into_inner().count, 2);
         assert_eq!(counts(&mut client).await, [2, 2, 0, 0]);
         assert_eq!(claim(&mut client, 0).await.claim.unwrap().id, response.ids[0]);
+    });
+    cluster.close();
+}
+
+#[test]
+fn a_deduplicated_job_is_listed_and_requeued() {
+    let cluster = Cluster::start(1, 4, false);
+    block_on(async {
+        let mut client = Queues::new(channel(&cluster, 0).await);
+        let job = Some(NewJob { queue: "mail".into(), ..Default::default() });
+        for _ in 0..2 {
+            let once = EnqueueOnceRequest { job: job.clone(), key: "k".into(), window_ms: 0 };
+            let id = client.enqueue_once(once).await.unwrap().into_inner().id;
+            let claim = claim(&mut client, 0).await.claim;
+            assert_eq!(claim.as_ref().unwrap().id, id);
+            client.retry(RetryRequest { claim, ..Default::default() }).await.unwrap();
+        }
+        let listed = client.list_queues(ListQueuesRequest {}).await.unwrap().into_inner().queues;
+        assert_eq!(
+            (listed.len(), &listed[0].name[..], listed[0].stats.unwrap().dead),
+            (1, &b"mail"[..], 1)
+        );
+        let all = client.requeue_dead_jobs(RequeueDeadJobsRequest { queue: "mail".into() }).await;
+        assert_eq!(
+            (all.unwrap().into_inner().requeued, counts(&mut client).await),
+            (1, [1, 0, 0, 0])
+        );
     });
     cluster.close();
 }

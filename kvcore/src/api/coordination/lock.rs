@@ -13,7 +13,7 @@ use super::watch::{Watch, WatchOptions};
 use crate::api::client::{Client, Entry};
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
-use crate::client::{self, Holder, Misuse, Renewal};
+use crate::client::{self, Holder, Keep, Misuse, Renewal};
 use crate::types::expiry::{ELECTIONS, Fence, LOCKS, lock_key};
 use crate::types::{Error, Kind, Result, Revision};
 
@@ -173,7 +173,7 @@ impl Client {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             options.unconditional()?;
-            client.delete_prefix(prefix, allow_all, true, timeout).await
+            client.delete_prefix(prefix, allow_all, Keep::Locks, timeout).await
         })
     }
 

@@ -1,15 +1,17 @@
 //! TTLs, leases, locks, queues and watches.
 //!
 //! - `expiry` writes with TTLs, leases and fences.
-//! - `lease`, `lock`, `queue` and `watch` have the long-lived handles.
+//! - `lease`, `lock`, `job`, `worker` and `watch` have the long-lived handles. `queue` has the calls on queues.
 //! - `handle` is the state that those have in common.
 //! - `holder_record` says who holds a lock.
 
 mod expiry;
 mod handle;
 mod holder_record;
+pub(super) mod job;
 pub(super) mod lease;
 pub(super) mod lock;
-pub(super) mod queue;
+mod queue;
 mod queue_import;
 pub(super) mod watch;
+pub(super) mod worker;

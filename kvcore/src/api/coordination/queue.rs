@@ -1,31 +1,18 @@
 //! Queues: each job is delivered at least once, to one consumer at a time, in the order in which jobs became ready.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 
-use super::handle::Handle;
+use super::job::Job;
 use crate::api::client::Client;
 use crate::api::config::options::CallOptions;
 use crate::api::execution::op::Op;
 use crate::api::kv::transaction::Transaction;
-use crate::client::{self, Claim};
+use crate::client::Keep;
 use crate::types::Result;
-use crate::types::queue::{ClaimOptions, DeadJob, QueueStats};
-
-/// A claimed job, by default renewed in the background.
-///
-/// Cheap to clone and usable from any thread. Dropping the last clone without [`ack`](Job::ack) is a
-/// [`retry`](Job::retry) in the background. If its client is closed first, the claim expires after its TTL.
-#[derive(Clone)]
-#[must_use = "dropping a job retries it"]
-pub struct Job {
-    claim: Claim,
-    value: Bytes,
-    handle: Arc<Handle<client::Job>>,
-}
+use crate::types::consumer::ClaimOptions;
+use crate::types::queue::{DeadJob, QueueInfo, QueueStats};
 
 impl Client {
     /// Adds a job to a queue, and returns its id. The job becomes ready after `delay`. Queues need not be created.
@@ -47,6 +34,46 @@ impl Client {
         })
     }
 
+    /// Adds jobs to a queue atomically and in order, and returns their ids.
+    ///
+    /// # Errors
+    /// `TooLarge` above 5,000 jobs or 16 MiB; otherwise as [`enqueue`](Client::enqueue).
+    pub fn enqueue_many(
+        &self,
+        queue: Bytes,
+        values: Vec<Bytes>,
+        delay: Duration,
+        options: CallOptions,
+    ) -> Op<Vec<String>> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            options.unconditional()?;
+            let ids = client.enqueue_many(queue, values, delay, timeout).await?;
+            Ok(ids.iter().map(ToString::to_string).collect())
+        })
+    }
+
+    /// Adds a job, unless the queue got one with the same `key` within that job's `window`. Returns the id of either, so
+    /// the call can be repeated after a `Timeout`. The window starts when the job is added, and goes on when it is done.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a key that is empty or above 1,024 bytes; otherwise as [`enqueue`](Client::enqueue).
+    pub fn enqueue_once(
+        &self,
+        queue: Bytes,
+        value: Bytes,
+        key: Bytes,
+        window: Duration,
+        delay: Duration,
+        options: CallOptions,
+    ) -> Op<String> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            options.unconditional()?;
+            Ok(client.enqueue_once(&queue, value, &key, window, delay, timeout).await?.to_string())
+        })
+    }
+
     /// Claims the first ready job of a queue. Returns `None` if there was none within the options' `wait`. If the
     /// result is never taken, the job returns to its queue without using up an attempt.
     ///
@@ -56,17 +83,9 @@ impl Client {
         let (owner, timeout) = (self.clone(), self.timeout(&CallOptions::default()));
         self.start(move |client| async move {
             let job = client.claim(&queue, options, timeout).await?;
-            Ok(job.map(|job| Job {
-                claim: job.claim.clone(),
-                value: job.value.clone(),
-                handle: Handle::new(owner, job),
-            }))
+            Ok(job.map(|job| Job::new(owner, job, None)))
         })
-        .on_take(|job| {
-            job.iter()
-                .filter_map(|job| job.handle.get())
-                .for_each(|job| job.holder.mark_delivered())
-        })
+        .on_take(|job| job.iter().for_each(Job::mark_delivered))
     }
 
     /// Counts the jobs of a queue, at a cost that does not depend on their number.
@@ -78,6 +97,18 @@ impl Client {
         self.start(move |client| async move {
             options.unconditional()?;
             client.queue_stats(&queue, timeout).await
+        })
+    }
+
+    /// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
+    ///
+    /// # Errors
+    /// As a [`scan`](Client::scan) of `_queues/`.
+    pub fn queues(&self, options: CallOptions) -> Op<Vec<QueueInfo>> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            options.unconditional()?;
+            client.queues(timeout).await
         })
     }
 
@@ -103,6 +134,35 @@ impl Client {
         self.start(move |client| async move {
             options.unconditional()?;
             client.requeue_job(&queue, &id, timeout).await
+        })
+    }
+
+    /// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+    ///
+    /// # Errors
+    /// As [`enqueue`](Client::enqueue).
+    pub fn requeue_dead_jobs(&self, queue: Bytes, options: CallOptions) -> Op<u64> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            options.unconditional()?;
+            client.requeue_dead_jobs(&queue, timeout).await
+        })
+    }
+
+    /// As [`delete_prefix`](Client::delete_prefix), but leaves the keys of locks, elections and queues.
+    ///
+    /// # Errors
+    /// As [`delete_prefix`](Client::delete_prefix).
+    pub fn delete_prefix_keeping_locks_and_jobs(
+        &self,
+        prefix: Bytes,
+        allow_all: bool,
+        options: CallOptions,
+    ) -> Op<u64> {
+        let timeout = self.timeout(&options);
+        self.start(move |client| async move {
+            options.unconditional()?;
+            client.delete_prefix(prefix, allow_all, Keep::LocksAndJobs, timeout).await
         })
     }
 
@@ -137,87 +197,5 @@ impl Transaction {
     pub fn ack(&self, job: &Job) -> Result<()> {
         self.client.opened()?;
         self.attempt.ack(job.handle.opened().inspect_err(|error| self.fail(error.again()))?)
-    }
-}
-
-impl Job {
-    /// Its id, which is the same in every attempt.
-    pub fn id(&self) -> String {
-        self.claim.id.to_string()
-    }
-
-    /// Its value.
-    pub fn value(&self) -> &Bytes {
-        &self.value
-    }
-
-    /// How many times it has been claimed, including this time.
-    pub fn attempts(&self) -> u32 {
-        self.claim.attempts
-    }
-
-    /// Deletes the job, because it is done.
-    ///
-    /// # Errors
-    /// `Conflict` if the claim has ended; otherwise as [`Client::put`], after which the job stays claimed.
-    pub fn ack(&self) -> Op<()> {
-        self.start(|client, job, timeout| async move {
-            job.end_with(client.ack_job(&job.claim, timeout).await)
-        })
-    }
-
-    /// Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list instead.
-    ///
-    /// # Errors
-    /// As [`ack`](Job::ack).
-    pub fn retry(&self, delay: Duration) -> Op<()> {
-        self.start(move |client, job, timeout| async move {
-            job.end_with(client.retry_job(&job.claim, delay, timeout).await)
-        })
-    }
-
-    /// Restarts the TTL of the claim.
-    ///
-    /// # Errors
-    /// `Conflict` if it [may be lost](Job::is_lost); otherwise as [`Client::put`].
-    pub fn renew(&self) -> Op<()> {
-        self.start(|_, job, timeout| job.holder.renew(timeout))
-    }
-
-    /// Whether the claim may have ended: it was not renewed for a whole TTL, the job was acknowledged, retried or deleted,
-    /// or its client is closed.
-    pub fn is_lost(&self) -> bool {
-        self.handle.opened().map_or(true, |job| job.holder.is_lost())
-    }
-
-    /// Completes when [`is_lost`](Job::is_lost) becomes true.
-    pub fn lost(&self) -> Op<()> {
-        match self.handle.opened() {
-            Ok(job) => self.handle.client.signal(job.holder.lost().boxed()),
-            Err(_) => Op::ready(Ok(())),
-        }
-    }
-
-    /// For bindings whose blocks end a job: whether this consumer has acknowledged or retried it, or was refused.
-    #[doc(hidden)]
-    pub fn has_ended(&self) -> bool {
-        self.handle.opened().is_ok_and(|job| job.holder.has_ended())
-    }
-
-    fn start<F: Future<Output = Result<()>> + Send + 'static>(
-        &self,
-        work: impl FnOnce(client::Client, client::Job, Duration) -> F,
-    ) -> Op<()> {
-        let timeout = self.handle.client.timeout(&CallOptions::default());
-        match self.handle.opened() {
-            Ok(job) => self.handle.client.start(|client| work(client, job.clone(), timeout)),
-            Err(error) => Op::ready(Err(error)),
-        }
-    }
-}
-
-impl std::fmt::Debug for Job {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Job").field("id", &self.id()).field("attempts", &self.attempts()).finish()
     }
 }

@@ -9,7 +9,7 @@ use crate::types::key_groups::QUEUES;
 use crate::types::queue::{JobId, queue_prefix};
 
 impl Client {
-    /// The name of the queue, if this is the key of a job's value or state.
+    /// The name of the queue, if this is one of its keys.
     #[doc(hidden)]
     pub fn queue_of_key(key: &[u8]) -> Option<Bytes> {
         let name = JobId::queue_of(key)?.strip_prefix(QUEUES)?.strip_suffix(b"/")?;

@@ -9,7 +9,7 @@ use crate::api::client::{Changed, Client};
 use crate::api::config::options::{CallOptions, ScanOptions};
 use crate::api::execution::op::{self, Op};
 use crate::api::execution::scoped::Scoped;
-use crate::client;
+use crate::client::{self, Keep};
 use crate::types::expiry::{Expiry, Fence, TtlOptions};
 use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Consistency, Error, Kind, Result};
@@ -150,7 +150,7 @@ impl Client {
         let timeout = self.timeout(&options);
         self.start(move |client| async move {
             options.unconditional()?;
-            client.delete_prefix(prefix, allow_all, false, timeout).await
+            client.delete_prefix(prefix, allow_all, Keep::Nothing, timeout).await
         })
     }
 }

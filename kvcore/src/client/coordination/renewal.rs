@@ -4,17 +4,18 @@
 //! up once that deadline has passed. A lease is renewed for as long as the cluster has it, so that its keys survive a
 //! failover that takes longer than its TTL.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::queue::{Claim, claim_lost};
 use crate::client::misuse::Misuse;
 use crate::client::operations::Client;
+use crate::client::queues::end::{Claim, claim_lost};
+use crate::types::consumer::JobOutcome;
 use crate::types::expiry::{Fence, LeaseId};
 use crate::types::{Error, Kind, Result};
 
@@ -33,7 +34,8 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 pub(in crate::client) enum Renewed {
     Lease(LeaseId),
     Lock(Fence),
-    Job(Claim),
+    /// With the delay after a failure.
+    Job(Claim, Duration),
 }
 
 /// Who renews it.
@@ -52,7 +54,7 @@ impl Renewal {
     }
 
     /// Whether acquiring took so long that it must be renewed first. A manual holder counts on nearly the whole TTL.
-    pub(super) fn is_due_at_start(self, ttl: Duration, age: Duration) -> bool {
+    pub(in crate::client) fn is_due_at_start(self, ttl: Duration, age: Duration) -> bool {
         age > if self == Renewal::Manual { ttl / 10 } else { ttl / 2 }
     }
 }
@@ -83,6 +85,12 @@ struct Shared {
     stage: watch::Sender<Stage>,
     /// For a lock or job: whether the program has received it.
     delivered: AtomicBool,
+    /// Whether the background task has stopped renewing it.
+    stopped: AtomicBool,
+    /// Whether its client was closed while it was held.
+    held_at_close: AtomicBool,
+    /// For a job: how its block has ended.
+    outcome: OnceLock<JobOutcome>,
 }
 
 impl Drop for Holder {
@@ -132,7 +140,7 @@ impl Shared {
     async fn renew_once(&self, timeout: Duration) -> Result<bool> {
         let sent = self.client.seam.clock.monotonic();
         let renewed = match &self.what {
-            Renewed::Job(claim) => self.client.renew_claim(claim, self.ttl, timeout).await,
+            Renewed::Job(claim, _) => self.client.renew_claim(claim, self.ttl, timeout).await,
             Renewed::Lease(lease) => self.client.renew_lease(*lease, timeout).await.map(drop),
             Renewed::Lock(Fence { key, token }) => self
                 .client
@@ -177,6 +185,9 @@ impl Shared {
             {
                 tokio::time::sleep(left.min(LONGEST_SLEEP)).await;
             }
+            if self.stopped.load(Ordering::Relaxed) {
+                return std::future::pending().await;
+            }
             if !matches!(self.what, Renewed::Lease(_)) && self.remaining().is_zero() {
                 return;
             }
@@ -195,11 +206,16 @@ impl Shared {
 
     async fn release(&self, timeout: Duration) -> Result<bool> {
         match &self.what {
-            Renewed::Job(claim) => {
+            Renewed::Job(claim, backoff) => {
                 // The program can still take a job whose claim was only lost, so that attempt counts.
                 let unused = self.is_undelivered() && *self.stage.borrow() == Stage::Abandoned;
-                let claim = if unused { claim.unused() } else { claim.clone() };
-                self.client.retry_job(&claim, Duration::ZERO, timeout).await.map(|()| true)
+                let default =
+                    if unused { JobOutcome::Released } else { JobOutcome::Failed(String::new()) };
+                let outcome = self.outcome.get().unwrap_or(&default);
+                match self.client.end_job(claim, outcome, *backoff, timeout).await {
+                    Err(error) if error.kind() == Kind::Conflict => Ok(false),
+                    ended => ended.map(|()| true),
+                }
             }
             Renewed::Lease(lease) => self.client.revoke_lease(*lease, timeout).await.map(|()| true),
             Renewed::Lock(Fence { key, token }) => {
@@ -230,6 +246,9 @@ impl Holder {
             lost,
             stage: watch::Sender::new(Stage::Held),
             delivered: AtomicBool::new(false),
+            stopped: AtomicBool::new(false),
+            held_at_close: AtomicBool::new(false),
+            outcome: OnceLock::new(),
         });
         let renewing = Renewing(shared.clone());
         let (mut stage, mut closing) =
@@ -243,6 +262,7 @@ impl Holder {
                 _ = closing.wait_for(|closing| *closing) => {
                     // What the program has expires: its holder may still be working, and a lease's keys outlast a restart.
                     let expires = !shared.is_undelivered();
+                    shared.held_at_close.store(true, Ordering::Release);
                     shared.advance(Stage::Held, if expires { Stage::Ended } else { Stage::Abandoned });
                     left_held = expires && shared.is_lock() && !shared.remaining().is_zero();
                 }
@@ -267,6 +287,35 @@ impl Holder {
         self.shared.delivered.store(true, Ordering::Release);
     }
 
+    /// Undoes [`mark_delivered`](Holder::mark_delivered).
+    pub fn mark_undelivered(&self) {
+        self.shared.delivered.store(false, Ordering::Release);
+    }
+
+    pub(in crate::client) fn is_undelivered(&self) -> bool {
+        self.shared.is_undelivered()
+    }
+
+    /// Leaves renewal to the holder from now on.
+    pub(in crate::client) fn stop_renewing(&self) {
+        self.shared.stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// As [`release`](Holder::release), for a job whose attempt has this outcome. Fails with `Conflict` if the claim is lost.
+    pub fn finish(
+        &self,
+        outcome: JobOutcome,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<()>> + use<> {
+        self.shared.outcome.get_or_init(|| outcome);
+        self.release(timeout).map(|held| if held? { Ok(()) } else { Err(claim_lost()) })
+    }
+
+    /// The outcome that [`finish`](Holder::finish) was given.
+    pub(in crate::client) fn outcome(&self) -> Option<&JobOutcome> {
+        self.shared.outcome.get()
+    }
+
     /// Marks the start of a block that releases it at its end. False if it was released, or another block has started.
     pub fn enter(&self) -> bool {
         !self.entered.swap(true, Ordering::Relaxed)
@@ -281,7 +330,7 @@ impl Holder {
                 return Ok(());
             }
             let error = match &shared.what {
-                Renewed::Job(_) => claim_lost(),
+                Renewed::Job(..) => claim_lost(),
                 Renewed::Lock(fence) => {
                     let message = "the lock was released, deleted or not renewed within its TTL; acquire it again";
                     Error::new(Kind::Conflict, message).with("lock", fence.key.escape_ascii())
@@ -332,6 +381,11 @@ impl Holder {
         self.shared.stage.send_replace(Stage::Ended);
         self.shared.lost.send_replace(true);
         remaining
+    }
+
+    /// As [`has_ended`](Holder::has_ended), but false if closing the client has left it to expire.
+    pub(in crate::client) fn was_ended_by_holder(&self) -> bool {
+        self.has_ended() && !self.shared.held_at_close.load(Ordering::Acquire)
     }
 
     /// Whether nothing is left to release.

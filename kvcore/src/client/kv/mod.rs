@@ -8,6 +8,6 @@
 
 pub(super) mod get;
 pub(super) mod multi_key;
-mod prefix;
+pub(super) mod prefix;
 mod read_modify_write;
 pub(super) mod scan;

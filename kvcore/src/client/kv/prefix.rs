@@ -11,17 +11,21 @@ use crate::client::misuse::Misuse;
 use crate::client::operations::Client;
 use crate::rpc::message;
 use crate::types::expiry::{Expiry, Fence};
+use crate::types::key_groups::QUEUES;
 use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, limits};
 
 /// Partitions that are counted at once.
 const AT_ONCE: usize = 16;
 
-/// What a delete does with the keys of locks and elections.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Locks {
-    Keep,
-    Delete,
-    DeleteAndWarn,
+/// The keys that a bulk delete leaves.
+#[derive(Clone, Copy)]
+pub enum Keep {
+    /// None.
+    Nothing,
+    /// Those of locks and elections.
+    Locks,
+    /// Those of queues as well.
+    LocksAndJobs,
 }
 
 impl Client {
@@ -83,7 +87,7 @@ impl Client {
         &self,
         prefix: Bytes,
         allow_all: bool,
-        keep_locks: bool,
+        keep: Keep,
         timeout: Duration,
     ) -> Result<u64> {
         self.limits.check_prefix(&prefix)?;
@@ -93,17 +97,13 @@ impl Client {
                 "an empty prefix would delete every key; set allow_all if that is intended",
             ));
         }
-        let locks = match keep_locks {
-            true => Locks::Keep,
-            false if Fence::is_lock_key(&prefix) => Locks::Delete,
-            false => Locks::DeleteAndWarn,
-        };
+        let warn = !Fence::is_lock_key(&prefix) && !prefix.starts_with(QUEUES);
         let (end, is_glob) = (behind(&prefix), Misuse::is_glob(&prefix));
         let query = Query { start: prefix, end, keys_only: true, timeout, ..Query::default() };
         let (mut scan, mut deleted) =
             (Scan::new(Client { deleting: true, ..self.clone() }, query), 0);
         loop {
-            let error = match self.delete_page(&mut scan, locks, &mut deleted, timeout).await {
+            let error = match self.delete_page(&mut scan, keep, warn, &mut deleted, timeout).await {
                 Ok(true) => continue,
                 Ok(false) => {
                     if deleted == 0 && is_glob {
@@ -126,21 +126,26 @@ impl Client {
     async fn delete_page(
         &self,
         scan: &mut Scan,
-        locks: Locks,
+        keep: Keep,
+        warn: bool,
         deleted: &mut u64,
         timeout: Duration,
     ) -> Result<bool> {
-        let mut pairs = scan.next().await?;
+        let pairs = scan.next().await?;
         if pairs.is_empty() {
             return Ok(false);
         }
-        if locks == Locks::Keep {
-            pairs.retain(|pair| !Fence::is_lock_key(&pair.key));
+        let mut deletes = Vec::new();
+        for pair in pairs {
+            match (Misuse::of_deleting(&pair.key), keep) {
+                (Some(_), Keep::LocksAndJobs) | (Some(Misuse::DeletedLock), Keep::Locks) => {
+                    continue;
+                }
+                (Some(misuse), _) if warn => misuse.warn_async().await,
+                _ => {}
+            }
+            deletes.push(Change::Delete { key: pair.key });
         }
-        if locks == Locks::DeleteAndWarn && pairs.iter().any(|pair| Fence::is_lock_key(&pair.key)) {
-            Misuse::DeletedLock.warn_async().await;
-        }
-        let deletes = pairs.into_iter().map(|pair| Change::Delete { key: pair.key }).collect();
         let mut errors = Vec::new();
         for outcome in self.batch_by(Grouping::Leaf, None, deletes, Expiry::Never, timeout).await? {
             match outcome {

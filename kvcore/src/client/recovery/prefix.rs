@@ -20,6 +20,8 @@ use crate::rpc::message::{RestorePrefix, operate::Action};
 use crate::types::expiry::Expiry;
 use crate::types::key_groups::{Colocation, QUEUES};
 use crate::types::os::warn_of_usage;
+use crate::types::queue::check_queue_prefix;
+use crate::types::transaction::{Check, Part};
 use crate::types::{Change, Error, Freshness, Kind, Result};
 
 /// The keys that are looked up together, and about their bytes. It also bounds the bytes in flight.
@@ -52,8 +54,18 @@ pub struct RestoredPrefix {
     pub overwritten: u64,
     /// Keys that existed, and were left as they are.
     pub kept: u64,
-    /// Keys of queues, which are left out because jobs that are done would run again.
+    /// Keys of queues, which are left out because jobs that are done would run again, unless the prefix is `_queues/NAME/`.
     pub skipped: u64,
+}
+
+impl RestoredPrefix {
+    fn add(&mut self, existed: bool, overwrite: bool) {
+        *match (existed, overwrite) {
+            (false, _) => &mut self.restored,
+            (true, true) => &mut self.overwritten,
+            (true, false) => &mut self.kept,
+        } += 1;
+    }
 }
 
 struct Entry {
@@ -98,15 +110,25 @@ impl Client {
                 enclosing = Some(rule.clone());
             }
         }
+        let is_queue = check_queue_prefix(&prefix).is_ok()
+            && verified.header.rules.contains(&Colocation::QUEUES);
+        let queue_prefix = is_queue.then(|| prefix.clone());
         let is_glob = Misuse::is_glob(&prefix);
-        let reading =
-            tokio::task::spawn_blocking(move || select(verified, &prefix, &chunks, progress));
+        let reading = tokio::task::spawn_blocking(move || {
+            select(verified, &prefix, is_queue, &chunks, progress)
+        });
         let mut counts = RestoredPrefix::default();
         while let Some(chunk) = queue.recv().await {
             if let Some(rule) = enclosing.take() {
                 self.restore_rule(&rule, dry_run, timeout).await?;
             }
-            self.restore_chunk(chunk, &options, &mut counts, timeout).await.map_err(|error| {
+            let restored = match &queue_prefix {
+                Some(prefix) if !dry_run => {
+                    self.restore_jobs(prefix, chunk, overwrite, &mut counts, timeout).await
+                }
+                _ => self.restore_chunk(chunk, &options, &mut counts, timeout).await,
+            };
+            restored.map_err(|error| {
                 match dry_run {
                     true => error,
                     false => Error::new(
@@ -162,6 +184,33 @@ impl Client {
         Ok(())
     }
 
+    /// Writes a chunk of a queue's keys in one commit. They are sorted, so jobs keep their order, and each has its value
+    /// before a consumer can claim it.
+    async fn restore_jobs(
+        &self,
+        queue: &Bytes,
+        chunk: Vec<Entry>,
+        overwrite: bool,
+        counts: &mut RestoredPrefix,
+        timeout: Duration,
+    ) -> Result<()> {
+        self.declare_queues(queue.clone(), timeout).await?;
+        let keys = chunk.iter().map(|entry| entry.key.clone()).collect();
+        let found = self.ttls(keys, Freshness::default(), timeout).await?;
+        let mut part = Part::default();
+        for (Entry { key, value, expiry }, found) in chunk.into_iter().zip(found) {
+            counts.add(found.is_some(), overwrite);
+            if found.is_none() || overwrite {
+                if !overwrite {
+                    part.checks.push((part.checks.len() as u32, Check::absent(key.clone())));
+                }
+                part.expiries.set(part.writes.len(), expiry);
+                part.writes.push(Change::Put { key, value });
+            }
+        }
+        self.commit(None, part, timeout).await.map(drop)
+    }
+
     async fn restore_chunk(
         &self,
         chunk: Vec<Entry>,
@@ -194,11 +243,7 @@ impl Client {
         });
         let mut writes = writes.buffer_unordered(AT_ONCE);
         while let Some(existed) = writes.next().await {
-            *match (existed?, overwrite) {
-                (false, _) => &mut counts.restored,
-                (true, true) => &mut counts.overwritten,
-                (true, false) => &mut counts.kept,
-            } += 1;
+            counts.add(existed?, overwrite);
         }
         Ok(())
     }
@@ -208,6 +253,7 @@ impl Client {
 fn select(
     verified: Verified,
     prefix: &[u8],
+    is_queue: bool,
     chunks: &mpsc::Sender<Vec<Entry>>,
     progress: Option<OnProgress>,
 ) -> Result<u64> {
@@ -218,7 +264,7 @@ fn select(
     let (mut chunk, mut bytes, mut skipped) = (Vec::new(), 0, 0);
     let mut visit = |records: &[Record<'_>], read: Progress| {
         for record in records.iter().filter(|record| record.key.starts_with(prefix)) {
-            if record.key.starts_with(QUEUES) {
+            if record.key.starts_with(QUEUES) && !is_queue {
                 skipped += 1;
                 continue;
             }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::client::coordination::queue::claim_lost;
 use crate::client::operations::{Attempt, Client, unexpected};
+use crate::client::queues::end::claim_lost;
 use crate::client::retry::{LONGEST, WhenBlocked};
 use crate::types::expiry::Fence;
 use crate::types::queue::JobId;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::commit::nothing_applied;
 use super::{Transaction, ended};
-use crate::client::coordination::claim::Job;
+use crate::client::queues::claim::Job;
 use crate::types::queue::{JobId, queue_prefix};
 use crate::types::transaction::Part;
 use crate::types::{Change, Error, Result};

@@ -1,10 +1,11 @@
 //! Prometheus metrics. Each node has its own registry; nothing is global to the process.
 //!
 //! - `requests` counts and times client requests, and logs slow ones.
-//! - `state` samples the node at each scrape.
+//! - `state` samples the node at each scrape, and `queues` its queues.
 //!
-//! Label values come from fixed lists, never from callers.
+//! Label values come from fixed lists, except for a limited number of queue names.
 
+mod queues;
 mod requests;
 mod state;
 

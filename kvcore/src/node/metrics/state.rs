@@ -11,7 +11,6 @@ use crate::node::health::report;
 use crate::node::host::Host;
 use crate::partition::Replica;
 use crate::raft::Group;
-use crate::types::queue::QueueStats;
 
 /// Samples the node. Blocks.
 pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
@@ -59,10 +58,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     let led = |of: &dyn Fn(&Replica) -> usize| {
         sum(&|replica| if replica.group().leads() { of(replica) as u64 } else { 0 })
     };
-    let leaders = replicas.iter().filter(|replica| replica.group().leads());
-    let queues =
-        Vec::from_iter(leaders.flat_map(|replica| replica.all_queue_stats().unwrap_or_default()));
-    let jobs = |of: fn(&QueueStats) -> u64| Some(queues.iter().map(of).sum());
+    super::queues::sample(&registry, &replicas)?;
     let groups = Voters::all(&state, &core.cluster.metadata.group().voters().voters);
     let routable = core.cluster.routable();
     let tolerated =
@@ -96,11 +92,6 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("lock_waiters", led(&Replica::lock_waiters), "Requests that wait here for a lock or an election."),
         ("key_group_rules", Some(state.key_groups.rules.version().into()), "Rules for key groups, including the one of queues."),
         ("key_group_declarations", Some(state.key_groups.declaration.is_some().into()), "Rules that are being declared."),
-        ("queue_jobs_ready", jobs(|queue| queue.ready), "Jobs that can be claimed, in the partitions that this node leads."),
-        ("queue_jobs_delayed", jobs(|queue| queue.delayed), "Jobs whose delay has not ended, in the partitions that this node leads."),
-        ("queue_jobs_claimed", jobs(|queue| queue.claimed), "Jobs that consumers are working on, in the partitions that this node leads."),
-        ("queue_jobs_dead", jobs(|queue| queue.dead), "Jobs in dead-letter lists, in the partitions that this node leads."),
-        ("queue_oldest_age_seconds", queues.iter().map(|queue| queue.oldest_age.as_secs()).max().or(Some(0)), "The longest that a job has been ready, in the partitions that this node leads."),
         ("watch_subscriptions", led(&|replica| replica.watch_counts().0), "Keys and prefixes whose changes are journaled, summed over the partitions that this node leads."),
         ("watch_polls", led(&|replica| replica.watch_counts().1), "Requests that wait here for changes. Each serves up to 256 watches."),
         ("watch_journal_bytes", sum(&|replica| replica.watch_counts().2), "Size of the history kept for watches in this node's replicas."),

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::dispatch::Handlers;
 use super::response_quota::Meter;
 use super::typed_status;
-use crate::client::{Attempt, Client, Found, Pair, Query, Scan, WatchLimits, Way, key_range};
+use crate::client::{Attempt, Client, Found, Keep, Pair, Query, Scan, WatchLimits, Way, key_range};
 use crate::node::admin::ring_status::parse;
 use crate::rpc::message::{self, batch_result, execute, get_many_result, request};
 use crate::rpc::{self, Answer, Call, Caller, Handler, Origin, Peer, Reply, convert};
@@ -397,8 +397,9 @@ impl rpc::Front for Front {
         let (client, place) = (self.writer(&call.origin), self.admit_scan(&call));
         async move {
             let _place = place?;
-            let deleted =
-                client.delete_prefix(request.prefix, request.allow_all, false, call.left()).await?;
+            let deleted = client
+                .delete_prefix(request.prefix, request.allow_all, Keep::Nothing, call.left())
+                .await?;
             Ok(message::DeletePrefixResponse { deleted })
         }
         .boxed()

@@ -168,7 +168,12 @@ impl Partition {
             Coordination::Restore(backup, ref step) => self.restore(backup, step, batch),
             Coordination::Declare(ref declaration) => self.declare(declaration, batch),
             Coordination::Claim { queue, ttl, max_attempts, .. } => {
-                self.claim(queue, ttl, max_attempts, batch)
+                let job = self.claim(queue, ttl, max_attempts, 1, batch)?.pop();
+                Ok(job.map_or(Outcome::Contended, |(id, revision)| Outcome::Claimed(id, revision)))
+            }
+            Coordination::ClaimMany { queue, ttl, max_attempts, count, .. } => {
+                let jobs = self.claim(queue, ttl, max_attempts, count.into(), batch)?;
+                Ok(if jobs.is_empty() { Outcome::Contended } else { Outcome::ClaimedMany(jobs) })
             }
             Coordination::Seal(split) => self.decide_split(split, true, batch),
             Coordination::CancelSplit(split) => self.decide_split(split, false, batch),

@@ -231,6 +231,9 @@ impl Replica {
             return Err(Error::internal("unexpected outcome of an expiry"));
         };
         limit.count(deleted);
+        if deleted > 0 {
+            self.log_dead_jobs(&keys);
+        }
         keys.iter().for_each(|key| self.waiters.wake(key));
         Ok(skipped)
     }

@@ -17,7 +17,7 @@ use crate::partition::records;
 use crate::types::command::integer;
 use crate::types::queue::{JobId, JobState, Phase};
 use crate::types::transaction::Access;
-use crate::types::{Bug, Outcome, Result, planted};
+use crate::types::{Bug, Result, Revision, planted};
 
 /// A claim gives up after so many jobs that transactions have locked.
 const LOCKED_JOBS: usize = 256;
@@ -105,19 +105,22 @@ impl Partition {
         self.set_queue_record(keys::queue(self.group, prefix), &queue, batch)
     }
 
+    /// Claims up to `count` jobs, and returns each with the revision of its state.
     pub(in crate::partition) fn claim(
         &mut self,
         prefix: &[u8],
         ttl: Duration,
         max_attempts: u32,
+        count: usize,
         batch: &mut Batch,
-    ) -> Result<Outcome> {
+    ) -> Result<Vec<(JobId, Revision)>> {
         let mut next = self.queue_record::<Queue>(&keys::queue(self.group, prefix))?.ready.first;
-        for _ in 0..LOCKED_JOBS {
-            let Some(id) = next else { break };
+        let (mut claimed, mut locked) = (Vec::new(), 0);
+        while let Some(id) = next.filter(|_| claimed.len() < count && locked < LOCKED_JOBS) {
             let key = id.state_key(prefix);
+            next = self.queue_record::<Links>(&keys::job_links(self.group, &key))?.next;
             if self.locks.blocks([Access::Write(&key)].into_iter()) {
-                next = self.queue_record::<Links>(&keys::job_links(self.group, &key))?.next;
+                locked += 1;
                 continue;
             }
             let attempts =
@@ -129,9 +132,9 @@ impl Partition {
             };
             self.put(&key, &JobState { phase, attempts }.encode(), batch)?;
             self.set_ttl(&key, self.header.revision, Some(ttl), batch)?;
-            return Ok(Outcome::Claimed(id, self.header.revision));
+            claimed.push((id, self.header.revision));
         }
-        Ok(Outcome::Contended)
+        Ok(claimed)
     }
 
     /// The value that a key gets instead of being deleted when it expires, if it is the state of a job.

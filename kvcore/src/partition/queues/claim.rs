@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::apply::Queue;
@@ -18,8 +19,12 @@ const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// The pause while transactions have locked the ready jobs.
 const PAUSE: Duration = Duration::from_millis(20);
 
+fn limit_wait(wait_ms: u32, timeout: Duration) -> Duration {
+    Duration::from_millis(wait_ms.into()).min(LONGEST_WAIT).min(timeout / 2)
+}
+
 impl Replica {
-    /// Applies a claim exactly once. Returns the job and the revision of its state, or `None` if none was ready in time.
+    /// Applies a claim exactly once. Returns each job with the revision of its state; none if none was ready in time.
     ///
     /// # Errors
     /// As [`write`](Replica::write).
@@ -27,13 +32,16 @@ impl Replica {
         &self,
         command: Command,
         timeout: Duration,
-    ) -> Result<Option<(JobId, Revision)>> {
-        let Mutation::Coordinate(Coordination::Claim { queue, wait_ms, .. }) = &command.mutation
+    ) -> Result<Vec<(JobId, Revision)>> {
+        let Mutation::Coordinate(
+            Coordination::Claim { queue, wait_ms, .. }
+            | Coordination::ClaimMany { queue, wait_ms, .. },
+        ) = &command.mutation
         else {
             return Err(Error::internal("the command is not a claim"));
         };
         self.check_placed(command.mutation.keys())?;
-        let wait = Duration::from_millis((*wait_ms).into()).min(LONGEST_WAIT).min(timeout / 2);
+        let wait = limit_wait(*wait_ms, timeout);
         let (consumer, deadline) = (self.consumers.join(queue), Instant::now() + wait);
         let outcome = loop {
             let turn = tokio::time::timeout_at(deadline, consumer.turn(|| self.ready_jobs(queue)));
@@ -45,16 +53,32 @@ impl Replica {
                     .await?;
             }
             match self.proposer.submit(command.clone(), Box::new(())).await? {
-                Outcome::Contended if Instant::now() < deadline => tokio::time::sleep(PAUSE).await,
+                Outcome::Contended if Instant::now() < deadline => {
+                    // Otherwise a claim of several jobs has taken them.
+                    if self.ready_jobs(queue).await? > 0 {
+                        tokio::time::sleep(PAUSE).await;
+                    }
+                }
                 Outcome::Contended if self.has_no_ready_job(queue).await? => break None,
                 outcome => break Some(outcome),
             }
         };
         match outcome.map(Outcome::into_result).transpose()? {
-            Some(Outcome::Claimed(id, revision)) => Ok(Some((id, revision))),
+            Some(Outcome::Claimed(id, revision)) => Ok(vec![(id, revision)]),
+            Some(Outcome::ClaimedMany(jobs)) => Ok(jobs),
             Some(_) => Err(Error::internal("unexpected outcome of a claim")),
-            None => Ok(None),
+            None => Ok(Vec::new()),
         }
+    }
+
+    /// Waits among the consumers of a queue until it has a ready job or the time is over, and claims nothing.
+    ///
+    /// # Errors
+    /// As [`read`](Replica::read).
+    pub async fn wait_for_job(&self, queue: &Bytes, wait_ms: u32, timeout: Duration) -> Result<()> {
+        let consumer = self.consumers.join(queue);
+        let turn = consumer.turn(|| self.ready_jobs(queue));
+        tokio::time::timeout(limit_wait(wait_ms, timeout), turn).await.ok().transpose().map(drop)
     }
 
     async fn has_no_ready_job(&self, queue: &[u8]) -> Result<bool> {

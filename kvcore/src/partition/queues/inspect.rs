@@ -9,7 +9,7 @@ use crate::partition::readers::Readers;
 use crate::partition::records;
 use crate::partition::replica::Replica;
 use crate::types::key_groups::Colocation;
-use crate::types::queue::{JobId, QueueStats};
+use crate::types::queue::{JobId, JobState, Phase, QueueStats, queue_label};
 use crate::types::{GroupId, Result, limits};
 
 /// The most queues of a partition that the metrics count.
@@ -39,7 +39,7 @@ fn stats(
 }
 
 impl Replica {
-    /// The counts of a queue, and up to `dead` of its oldest dead jobs.
+    /// The counts of a queue, and up to `dead` of its oldest dead jobs, each with the time of its death.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
@@ -48,28 +48,49 @@ impl Replica {
         prefix: Bytes,
         dead: usize,
         readers: &Readers,
-    ) -> Result<(QueueStats, Vec<JobId>)> {
+    ) -> Result<(QueueStats, Vec<(JobId, u64)>)> {
         self.await_queue(&prefix).await?;
         let (view, group) = (self.group().look(|| self.engine.view())?, self.group().tag().group);
-        let history = self.log_history.clone();
+        let (history, now_ms) = (self.log_history.clone(), self.time.now_ms());
         let read = readers.read(move || {
             let queue: Queue =
                 records::decode_or_default(view.get(Family::Meta, &keys::queue(group, &prefix))?)?;
             let (mut next, mut listed) = (queue.dead.first, Vec::new());
             while let Some(id) = next.filter(|_| listed.len() < dead) {
-                listed.push(id);
-                next = links(view.as_ref(), group, &prefix, id)?.next;
+                let links = links(view.as_ref(), group, &prefix, id)?;
+                let died_ms = match links.since_ms {
+                    // Log time stays ahead after a wrong clock.
+                    ahead if ahead > now_ms => {
+                        now_ms.saturating_sub(history.age(ahead).as_millis() as u64)
+                    }
+                    since_ms => since_ms,
+                };
+                listed.push((id, died_ms));
+                next = links.next;
             }
             Ok((stats(view.as_ref(), group, &prefix, queue, &history)?, listed))
         });
         self.sound(read.await)
     }
 
-    /// The counts of each queue that has jobs, as applied here. Blocks.
+    /// Logs the jobs that are dead after the expiry of these keys.
+    pub(in crate::partition) fn log_dead_jobs(&self, expired: &[Bytes]) {
+        for key in expired {
+            if let Some((queue, job)) = JobId::of_state_key(key)
+                && let Ok(Some(Some((state, _)))) = self.get_cached(key)
+                && let Some(JobState { attempts, .. }) = JobState::in_phase(&state, Phase::Dead)
+            {
+                tracing::warn!(target: "distkv::queue", queue = %queue_label(queue), %job, attempts,
+                    "a job went to the dead-letter list because its last claim expired; check whether it crashes or blocks its consumers");
+            }
+        }
+    }
+
+    /// The key prefix and the counts of each queue that has jobs, as applied here. Blocks.
     ///
     /// # Errors
     /// As [`read`](Replica::read).
-    pub fn all_queue_stats(&self) -> Result<Vec<QueueStats>> {
+    pub fn all_queue_stats(&self) -> Result<Vec<(Bytes, QueueStats)>> {
         if !self.key_groups.read().rules.contains(&Colocation::QUEUES) {
             return Ok(Vec::new());
         }
@@ -80,7 +101,9 @@ impl Replica {
         found
             .iter()
             .map(|(key, value)| {
-                stats(view.as_ref(), group, &key.slice(skipped..), records::decode(value)?, history)
+                let prefix = key.slice(skipped..);
+                stats(view.as_ref(), group, &prefix, records::decode(value)?, history)
+                    .map(|stats| (prefix, stats))
             })
             .collect()
     }

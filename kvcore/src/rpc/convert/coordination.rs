@@ -10,6 +10,7 @@ use crate::rpc::message::lease_call::Action;
 use crate::rpc::message::{self, execute, write_expiry};
 use crate::types::coordination::{Coordination, LeaseStep};
 use crate::types::expiry::{Expiries, Expiry, LeaseId, Ttl};
+use crate::types::queue::CLAIMED_JOBS;
 use crate::types::watch::Filter;
 use crate::types::{Error, Kind, Result};
 
@@ -48,7 +49,17 @@ pub(super) fn to_wire(command: Coordination) -> Option<execute::Operation> {
             Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms: ttl.map(millis) })
         }
         Coordination::Claim { queue, ttl, max_attempts, wait_ms } => {
-            Step::Claim(message::ClaimJob { queue, ttl_ms: millis(ttl), max_attempts, wait_ms })
+            Step::Claim(message::ClaimJob {
+                queue,
+                ttl_ms: millis(ttl),
+                max_attempts,
+                wait_ms,
+                count: 1,
+            })
+        }
+        Coordination::ClaimMany { queue, ttl, max_attempts, count, wait_ms } => {
+            let (ttl_ms, count) = (millis(ttl), count.into());
+            Step::Claim(message::ClaimJob { queue, ttl_ms, max_attempts, wait_ms, count })
         }
         _ => return None,
     }))
@@ -76,12 +87,11 @@ pub(super) fn from_wire(coordinate: message::Coordinate) -> Result<Coordination>
         Step::Increment(message::IncrementKeepingTtl { key, by, ttl_ms }) => {
             Coordination::Increment { key: copy(&key), by, ttl: ttl_ms.map(duration) }
         }
-        Step::Claim(message::ClaimJob { queue, ttl_ms, max_attempts, wait_ms }) => {
-            Coordination::Claim {
-                queue: copy(&queue),
-                ttl: duration(ttl_ms),
-                max_attempts,
-                wait_ms,
+        Step::Claim(message::ClaimJob { queue, ttl_ms, max_attempts, wait_ms, count }) => {
+            let (queue, ttl) = (copy(&queue), duration(ttl_ms));
+            match count.min(CLAIMED_JOBS.into()) as u16 {
+                0 | 1 => Coordination::Claim { queue, ttl, max_attempts, wait_ms },
+                count => Coordination::ClaimMany { queue, ttl, max_attempts, count, wait_ms },
             }
         }
         _ => return Err(Error::new(Kind::InvalidArgument, "the step is not a command")),

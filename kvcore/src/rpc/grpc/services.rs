@@ -111,6 +111,10 @@ service! {
         get_queue_stats(GetQueueStatsRequest) -> GetQueueStatsResponse,
         list_dead_jobs(ListDeadJobsRequest) -> ListDeadJobsResponse,
         requeue_job(JobRequest) -> JobResponse,
+        enqueue_once(EnqueueOnceRequest) -> EnqueueResponse,
+        release_job(ReleaseJobRequest) -> ReleaseJobResponse,
+        list_queues(ListQueuesRequest) -> ListQueuesResponse,
+        requeue_dead_jobs(RequeueDeadJobsRequest) -> RequeueDeadJobsResponse,
         delete_job(JobRequest) -> JobResponse,
     }
 }

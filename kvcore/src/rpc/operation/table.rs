@@ -273,7 +273,8 @@ fn describe_step(step: &Step) -> Description<'_> {
             (counted(Label::Claim), ReadWrite(&it.queue), Some(Feature(KEY_GROUPS, "a queue")), Waiting, Ambiguous)
         }
         Step::InspectQueue(it) => {
-            (counted(Label::QueueStats), Read(from_ref(&it.queue), &[]), Some(Feature(KEY_GROUPS, "a queue")), Client, Safe)
+            let (label, priority) = if it.wait_ms == 0 { (Label::QueueStats, Client) } else { (Label::Claim, Waiting) };
+            (counted(label), Read(from_ref(&it.queue), &[]), Some(Feature(KEY_GROUPS, "a queue")), priority, Safe)
         }
         Step::Declare(_) | Step::Recall(_) => {
             (uncounted("key_groups"), Node, Some(Feature(KEY_GROUPS, "a key group")), Client, Ambiguous)

@@ -14,7 +14,7 @@ use clap::Parser;
 use cluster::{Cluster, Stage, patient};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
-use kvcore::api::{CallOptions, ClaimOptions, Client, Job, Transaction};
+use kvcore::api::{CallOptions, ClaimOptions, Client, Job, JobOutcome, Transaction, WorkerOptions};
 use tokio::runtime::{Builder, Runtime};
 
 const QUEUE: Bytes = Bytes::from_static(b"jobs");
@@ -22,6 +22,8 @@ const VALUE_BYTES: usize = 100;
 /// The jobs in the short queue.
 const FEW: usize = 1000;
 const CONSUMERS: usize = 8;
+/// The values of `concurrency` with which one worker is measured.
+const HANDLERS: [usize; 3] = [8, 16, 64];
 /// The order in which two things are measured.
 const TURNS: [usize; 8] = [0, 1, 1, 0, 0, 1, 1, 0];
 /// Jobs per transaction while a queue is filled or emptied, and how many such transactions are in progress.
@@ -51,7 +53,16 @@ fn main() -> ExitCode {
     });
     let [short, long] = &clients;
     let mut verdict = Verdict::default();
-    verdict.at_least("jobs/s of 8 consumers, over those of one", speedup(&clusters[1], turn), 2.0);
+    let own = [(); CONSUMERS].map(|()| patient(&clusters[1].endpoints()));
+    let many: Load<'_> = (CONSUMERS * turn, &|jobs| consume(&own, jobs));
+    let ratio = speedup(long, [(turn, &|jobs| consume(&own[..1], jobs)), many]);
+    verdict.at_least("jobs/s of 8 consumers, over those of one", ratio, 2.0);
+    for handlers in HANDLERS {
+        let ratio = speedup(long, [many, (4 * many.0, &|jobs| work(long, handlers, jobs))]);
+        let what =
+            format!("jobs/s of a worker with {handlers} handlers, over those of 8 consumers");
+        verdict.at_least(&what, ratio, 4.0);
+    }
 
     fill(short, FEW);
     println!("{jobs} jobs enqueued in {:.1?}", fill(long, jobs));
@@ -64,25 +75,46 @@ fn main() -> ExitCode {
     verdict.code()
 }
 
-/// The throughput of many consumers over that of one. Each has its own client, and works on one job at a time.
-fn speedup(cluster: &Cluster, turn: usize) -> f64 {
-    let clients = [(); CONSUMERS].map(|()| patient(&cluster.endpoints()));
-    let mut totals = [1, CONSUMERS].map(|consumers| (consumers, 0, Duration::ZERO));
+/// The jobs of one turn, and a function that does so many and returns the time that it took.
+type Load<'a> = (usize, &'a dyn Fn(usize) -> Duration);
+
+/// The throughput of the second load over that of the first.
+fn speedup(client: &Client, loads: [Load<'_>; 2]) -> f64 {
+    let mut totals = [(0, Duration::ZERO); 2];
     for nth in TURNS {
-        let (consumers, jobs, time) = &mut totals[nth];
-        fill(&clients[0], *consumers * turn);
-        let begun = Instant::now();
-        block_on(join_all(clients[..*consumers].iter().map(async |client| {
-            for _ in 0..turn {
-                claim(client).await.ack().await.unwrap();
-            }
-        })));
-        *time += begun.elapsed();
-        *jobs += *consumers * turn;
+        let (jobs, run) = loads[nth];
+        fill(client, jobs);
+        totals[nth] = (totals[nth].0 + jobs, totals[nth].1 + run(jobs));
     }
-    let [one, many] = totals.map(|(_, jobs, time)| jobs as f64 / time.as_secs_f64());
-    println!("1 consumer: {one:.0} jobs/s; {CONSUMERS} consumers: {many:.0} jobs/s");
-    many / one
+    let [first, second] = totals.map(|(jobs, time)| jobs as f64 / time.as_secs_f64());
+    println!("{second:.0} and {first:.0} jobs/s");
+    second / first
+}
+
+/// Each client works on one job at a time.
+fn consume(clients: &[Client], jobs: usize) -> Duration {
+    let begun = Instant::now();
+    block_on(join_all(clients.iter().map(async |client| {
+        for _ in 0..jobs / clients.len() {
+            claim(client).await.ack().await.unwrap();
+        }
+    })));
+    begun.elapsed()
+}
+
+/// The time ends when the cluster has stored the last acknowledgement.
+fn work(client: &Client, handlers: usize, jobs: usize) -> Duration {
+    let (begun, mut options) = (Instant::now(), WorkerOptions::default());
+    options.concurrency = handlers as u32;
+    let worker = client.worker(&[QUEUE], options).unwrap();
+    for _ in 0..jobs {
+        worker.finish(&worker.next().wait().unwrap().unwrap(), JobOutcome::Done);
+    }
+    while client.queue_stats(QUEUE, CallOptions::default()).wait().unwrap() != Default::default() {}
+    let time = begun.elapsed();
+    worker.stop();
+    worker.stopped().wait().unwrap();
+    time
 }
 
 /// The median time of a claim in the second cluster over that in the first. Both queues keep their depth.

@@ -1,15 +1,16 @@
-//! Each job takes effect exactly once while consumers and nodes are killed.
+//! Each job takes effect exactly once while workers are stopped and killed, nodes are killed, and the handler fails for 30 s.
 //!
 //! `JOBS=2000` runs it briefly.
 
 use std::io::{self, Read};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, fs, thread};
 
 use cluster::{Cluster, Stage, eventually, is_expected, patient};
 use kvcore::api::{
-    Bytes, CallOptions, ClaimOptions, Client, Kind, Result, Transaction, TtlOptions,
+    Bytes, CallOptions, Client, Job, JobOutcome, Kind, Transaction, TtlOptions, WorkerOptions,
 };
 
 const QUEUE: Bytes = Bytes::from_static(b"increments");
@@ -19,12 +20,15 @@ const COUNTERS: usize = 1000;
 const BATCH: usize = 100;
 const CONSUMERS: usize = 3;
 /// Jobs that each consumer works on at once.
-const THREADS: usize = 48;
-/// A consumer is killed this often, at equal steps of progress, and every third time a node as well.
+const THREADS: u32 = 48;
+/// A consumer is stopped or killed this often, at equal steps of progress, and every third time a node is killed.
 const KILLS: usize = 18;
+const OUTAGE: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Makes the test's process a consumer for the cluster with these endpoints.
 const ENDPOINTS: &str = "JOB_CONSUMER_ENDPOINTS";
+/// Handlers fail while this file is in their working directory.
+const DOWN: &str = "down";
 
 #[test]
 #[ignore = "long: make test-full"]
@@ -38,17 +42,26 @@ fn each_job_increments_its_counter_once() {
     let (endpoints, begun) = (cluster.endpoints(), Instant::now());
     let client = patient(&endpoints);
     for first in (0..jobs).step_by(BATCH) {
-        let enqueue = |transaction: &Transaction| {
-            let mut values = (first..jobs).take(BATCH).map(counter);
-            values.try_for_each(|value| transaction.enqueue(QUEUE, value, Duration::ZERO).map(drop))
-        };
-        client.transact(enqueue, CallOptions::default()).unwrap();
+        let values = (first..jobs).take(BATCH).map(counter).collect();
+        client.enqueue_many(QUEUE, values, Duration::ZERO, CallOptions::default()).wait().unwrap();
     }
 
-    let mut consumers = [(); CONSUMERS].map(|()| Consumer::start(&endpoints));
+    let directory = tempfile::tempdir().unwrap();
+    let start = || Consumer::start(&endpoints, directory.path());
+    let mut consumers = [(); CONSUMERS].map(|()| start());
     for kill in 0..KILLS {
         wait_for_remaining(&client, jobs * (KILLS - kill) / (KILLS + 1));
-        consumers[kill % CONSUMERS] = Consumer::start(&endpoints);
+        if kill == 1 {
+            fs::write(directory.path().join(DOWN), "").unwrap();
+            thread::sleep(OUTAGE);
+            let stats = client.queue_stats(QUEUE, CallOptions::default()).wait().unwrap();
+            assert!(stats.delayed > 0, "{stats:?}");
+            fs::remove_file(directory.path().join(DOWN)).unwrap();
+        }
+        if kill % 2 == 1 {
+            consumers[kill % CONSUMERS].stop();
+        }
+        consumers[kill % CONSUMERS] = start();
         if kill % 3 == 0 {
             let node = &mut cluster.seats[kill / 3 % 3];
             node.kill();
@@ -64,7 +77,7 @@ fn each_job_increments_its_counter_once() {
         assert_eq!(value, (nth..jobs).step_by(COUNTERS).count().to_string(), "counter {nth}");
     }
     assert_eq!(client.count("_queues/".into(), CallOptions::default()).wait().unwrap(), 0);
-    println!("{jobs} jobs gave {jobs} increments in {:.1?}", begun.elapsed());
+    println!("{jobs} jobs gave {jobs} increments, and none is dead, in {:.1?}", begun.elapsed());
 }
 
 /// The key that a job increments, which is also its value.
@@ -85,7 +98,7 @@ fn wait_for_remaining(client: &Client, most: usize) {
 struct Consumer(Child);
 
 impl Consumer {
-    fn start(endpoints: &str) -> Consumer {
+    fn start(endpoints: &str, directory: &Path) -> Consumer {
         let mut command = Command::new(env::current_exe().unwrap());
         command.args([
             "job_effects::each_job_increments_its_counter_once",
@@ -93,7 +106,15 @@ impl Consumer {
             "--nocapture",
         ]);
         command.env(ENDPOINTS, endpoints).stdin(Stdio::piped()).stdout(Stdio::null());
-        Consumer(command.spawn().unwrap())
+        Consumer(command.current_dir(directory).spawn().unwrap())
+    }
+
+    fn stop(&mut self) {
+        drop(self.0.stdin.take());
+        let status = eventually(TIMEOUT, "a consumer to stop", || {
+            self.0.try_wait().unwrap().ok_or("it runs".to_owned())
+        });
+        assert!(status.success(), "{status}");
     }
 }
 
@@ -101,31 +122,49 @@ impl Drop for Consumer {
     fn drop(&mut self) {
         drop(self.0.kill());
         let code = self.0.wait().unwrap().code();
-        assert!(code.is_none() || thread::panicking(), "a consumer exited with {code:?}");
+        assert!(
+            matches!(code, None | Some(0)) || thread::panicking(),
+            "a consumer exited with {code:?}"
+        );
     }
 }
 
-/// Works on jobs until an unexpected error, or until the parent process ends and so closes standard input.
+/// Runs a worker with the default retries until standard input is closed, and exits on an unexpected error.
 fn consume(client: &Client) -> ! {
-    for client in vec![client.clone(); THREADS] {
+    let mut options = WorkerOptions::default();
+    (options.ttl, options.concurrency, options.caller_logs_errors) =
+        (Duration::from_secs(3), THREADS, true);
+    let worker = client.worker(&[QUEUE], options).unwrap();
+    for _ in 0..THREADS {
+        let (client, worker) = (client.clone(), worker.clone());
         thread::spawn(move || {
-            let mut errors = std::iter::repeat_with(|| work(&client)).filter_map(Result::err);
-            let error = errors.find(|error| error.kind() != Kind::Conflict && !is_expected(error));
-            eprintln!("a consumer failed: {error:?}");
-            std::process::exit(1);
+            while let Some(job) = worker.next().wait().unwrap() {
+                worker.finish(&job, handle(&client, &job));
+            }
         });
     }
     drop(io::stdin().read(&mut [0]));
+    worker.stop();
+    worker.stopped().wait().unwrap();
     std::process::exit(0)
 }
 
-fn work(client: &Client) -> Result<()> {
-    let mut options = ClaimOptions::default();
-    (options.ttl, options.max_attempts) = (Duration::from_secs(3), u32::MAX);
-    let Some(job) = client.claim(QUEUE, options).wait()? else { return Ok(()) };
+fn handle(client: &Client, job: &Job) -> JobOutcome {
+    if Path::new(DOWN).exists() {
+        return JobOutcome::Failed("the service is down".into());
+    }
     let acknowledge = |transaction: &Transaction| {
         transaction.increment(job.value().clone(), 1, TtlOptions::default()).wait()?;
-        transaction.ack(&job)
+        transaction.ack(job)
     };
-    client.transact(acknowledge, CallOptions::default())
+    match client.transact(acknowledge, CallOptions::default()) {
+        Ok(()) => JobOutcome::Done,
+        Err(error) if error.kind() == Kind::Conflict || is_expected(&error) => {
+            JobOutcome::Failed(error.to_string())
+        }
+        Err(error) => {
+            eprintln!("a consumer failed: {error:?}");
+            std::process::exit(1)
+        }
+    }
 }

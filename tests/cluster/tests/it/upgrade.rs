@@ -129,11 +129,11 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
     cluster.seats[2].kill();
     assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
     cluster.seats[2].start();
-    eventually(TIMEOUT, "level 11", || {
+    eventually(TIMEOUT, "level 12", || {
         let finalized = upgrade("finalize");
         upgrade("status")
             .stdout
-            .starts_with("feature level 11")
+            .starts_with("feature level 12")
             .then_some(())
             .ok_or(finalized.stderr)
     });

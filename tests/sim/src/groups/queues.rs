@@ -4,7 +4,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{Bytes, ClaimOptions, Client, Error, Job, Result, Transaction, TtlOptions};
+use kvcore::api::{
+    Bytes, ClaimOptions, Client, Error, Job, JobOutcome, Result, Transaction, TtlOptions,
+    WorkerOptions,
+};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -82,6 +85,9 @@ impl Queue {
     }
 
     fn consume(&self, client: &Client, random: &mut SmallRng) -> Result<()> {
+        if random.random_bool(0.2) {
+            return self.work(client, random);
+        }
         let stalls = random.random_bool(0.25);
         let Some(held) = self.claim(client, TTL / 3, stalls)? else { return Ok(()) };
         // Without renewal, the claim expires during the longer periods.
@@ -103,20 +109,42 @@ impl Queue {
         Ok(())
     }
 
+    /// Runs a worker for a few jobs. It releases those that it has claimed besides.
+    fn work(&self, client: &Client, random: &mut SmallRng) -> Result<()> {
+        let mut options = WorkerOptions::default();
+        (options.concurrency, options.ttl, options.max_attempts) = (3, TTL, MAX_ATTEMPTS);
+        (options.backoff, options.max_backoff) = (delay(random), LONGEST_DELAY);
+        options.caller_logs_errors = true;
+        let worker = client.worker(&[bytes(&self.name)], options)?;
+        for _ in 0..2 {
+            let Some(Ok(Some(job))) = worker.next().wait_for(TTL / 3) else { break };
+            let held = self.hold(job);
+            let done = random.random_bool(0.7) && held.acknowledge(client).is_ok();
+            worker.finish(
+                &held.job,
+                if done { JobOutcome::Done } else { JobOutcome::Failed("refused".into()) },
+            );
+        }
+        worker.stop();
+        worker.stopped().wait()
+    }
+
     fn claim(&self, client: &Client, wait: Duration, manual: bool) -> Result<Option<Held<'_>>> {
         let mut options = ClaimOptions::default();
         (options.wait, options.ttl) = (Some(wait), TTL);
         (options.max_attempts, options.manual_renewal) = (MAX_ATTEMPTS, manual);
-        Ok(client.claim(bytes(&self.name), options).wait()?.map(|job| {
-            let (index, now) = (number(job.value()) as usize, machine::elapsed());
-            let claims = &mut self.jobs()[index].claims;
-            claims.push(Claim {
-                attempts: job.attempts(),
-                held: now..now,
-                acknowledged: Outcome::Aborted,
-            });
-            Held { queue: self, job, index, claim: claims.len() - 1 }
-        }))
+        Ok(client.claim(bytes(&self.name), options).wait()?.map(|job| self.hold(job)))
+    }
+
+    fn hold(&self, job: Job) -> Held<'_> {
+        let (index, now) = (number(job.value()) as usize, machine::elapsed());
+        let claims = &mut self.jobs()[index].claims;
+        claims.push(Claim {
+            attempts: job.attempts(),
+            held: now..now,
+            acknowledged: Outcome::Aborted,
+        });
+        Held { queue: self, job, index, claim: claims.len() - 1 }
     }
 
     /// Acknowledges the remaining jobs, and checks the history of each job against the store.
@@ -139,7 +167,8 @@ impl Queue {
         let prefix = bytes(format!("_queues/{}/", self.name));
         let keys = client.count(prefix, options()).wait().map_err(failed)?;
         let early = dead.iter().any(|job| job.attempts != MAX_ATTEMPTS);
-        if early || dead.len() as u64 != counted_dead || keys != 2 * counted_dead {
+        let errors = dead.iter().filter(|job| !job.error.is_empty()).count() as u64;
+        if early || dead.len() as u64 != counted_dead || keys != 2 * counted_dead + errors {
             return Err(format!(
                 "it has {keys} keys, counts {counted_dead} dead jobs and lists {dead:?}"
             ));

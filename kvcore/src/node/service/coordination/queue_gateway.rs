@@ -8,8 +8,9 @@ use super::gateway::{expiring_part, fence};
 use crate::client::{Claim, Client};
 use crate::node::service::gateway::{Front, VALUES_BYTES, attempt, write_result};
 use crate::rpc::{Call, QueuesFront, Reply, convert, message};
+use crate::types::consumer::{ClaimOptions, JobOutcome};
 use crate::types::expiry::{Expiry, check_renewed_ttl};
-use crate::types::queue::{ClaimOptions, DeadJob, JobId, QueueStats, queue_prefix};
+use crate::types::queue::{DEDUP_WINDOW, DeadJob, JobId, QueueStats, queue_prefix};
 use crate::types::transaction::Part;
 use crate::types::{Error, Kind, Result};
 
@@ -29,6 +30,12 @@ fn claim(claim: Option<message::JobClaim>) -> Result<Claim> {
 fn claim_ttl(ms: u64) -> Result<Duration> {
     let ttl = if ms == 0 { ClaimOptions::default().ttl } else { Duration::from_millis(ms) };
     check_renewed_ttl(ttl).map(|()| ttl)
+}
+
+fn stats(stats: QueueStats) -> message::GetQueueStatsResponse {
+    let QueueStats { ready, delayed, claimed, dead, oldest_age } = stats;
+    let oldest_age_ms = convert::millis(oldest_age);
+    message::GetQueueStatsResponse { ready, delayed, claimed, dead, oldest_age_ms }
 }
 
 impl Front {
@@ -59,6 +66,20 @@ impl QueuesFront for Front {
         })
     }
 
+    fn enqueue_once(
+        &self,
+        request: message::EnqueueOnceRequest,
+        call: Call,
+    ) -> Reply<message::EnqueueResponse> {
+        self.authenticated(call, |client, call| async move {
+            let message::NewJob { queue, value, delay_ms } = convert::required(request.job, "job")?;
+            let [window, delay] = [request.window_ms, delay_ms].map(Duration::from_millis);
+            let window = if window.is_zero() { DEDUP_WINDOW } else { window };
+            let id = client.enqueue_once(&queue, value, &request.key, window, delay, call.left());
+            Ok(message::EnqueueResponse { id: id.await?.to_string() })
+        })
+    }
+
     fn claim(&self, request: message::ClaimRequest, call: Call) -> Reply<message::ClaimResponse> {
         self.authenticated(call, |client, call| async move {
             let options = ClaimOptions {
@@ -70,6 +91,7 @@ impl QueuesFront for Front {
                     given => given,
                 },
                 manual_renewal: true,
+                ..ClaimOptions::default()
             };
             let Some(job) = client.claim(&request.queue, options, call.left()).await? else {
                 return Ok(message::ClaimResponse::default());
@@ -113,8 +135,21 @@ impl QueuesFront for Front {
     fn retry(&self, request: message::RetryRequest, call: Call) -> Reply<message::RetryResponse> {
         self.authenticated(call, |client, call| async move {
             let delay = Duration::from_millis(request.delay_ms);
-            client.retry_job(&claim(request.claim)?, delay, call.left()).await?;
+            let failed = JobOutcome::Failed(request.error);
+            client.end_job(&claim(request.claim)?, &failed, delay, call.left()).await?;
             Ok(message::RetryResponse {})
+        })
+    }
+
+    fn release_job(
+        &self,
+        request: message::ReleaseJobRequest,
+        call: Call,
+    ) -> Reply<message::ReleaseJobResponse> {
+        self.authenticated(call, |client, call| async move {
+            let claim = claim(request.claim)?;
+            client.end_job(&claim, &JobOutcome::Released, Duration::ZERO, call.left()).await?;
+            Ok(message::ReleaseJobResponse {})
         })
     }
 
@@ -146,10 +181,20 @@ impl QueuesFront for Front {
         call: Call,
     ) -> Reply<message::GetQueueStatsResponse> {
         self.authenticated(call, |client, call| async move {
-            let QueueStats { ready, delayed, claimed, dead, oldest_age } =
-                client.queue_stats(&request.queue, call.left()).await?;
-            let oldest_age_ms = convert::millis(oldest_age);
-            Ok(message::GetQueueStatsResponse { ready, delayed, claimed, dead, oldest_age_ms })
+            client.queue_stats(&request.queue, call.left()).await.map(stats)
+        })
+    }
+
+    fn list_queues(
+        &self,
+        _: message::ListQueuesRequest,
+        call: Call,
+    ) -> Reply<message::ListQueuesResponse> {
+        self.authenticated(call, |client, call| async move {
+            let all = client.queues(call.left()).await?.into_iter();
+            let all =
+                all.map(|it| message::QueueInfo { name: it.name, stats: Some(stats(it.stats)) });
+            Ok(message::ListQueuesResponse { queues: all.collect() })
         })
     }
 
@@ -162,10 +207,8 @@ impl QueuesFront for Front {
         self.authenticated(call, |_, call| async move {
             let limit = if request.limit == 0 { DEAD_JOBS } else { request.limit };
             let jobs = client.dead_jobs(&request.queue, limit, call.left()).await?.into_iter();
-            let jobs = jobs.map(|DeadJob { id, value, attempts }| message::DeadJob {
-                id,
-                value,
-                attempts,
+            let jobs = jobs.map(|DeadJob { id, value, attempts, error, died_at_ms }| {
+                message::DeadJob { id, value, attempts, error, died_at_ms }
             });
             Ok(message::ListDeadJobsResponse { jobs: jobs.collect() })
         })
@@ -175,6 +218,17 @@ impl QueuesFront for Front {
         self.authenticated(call, |client, call| async move {
             let found = client.requeue_job(&request.queue, &request.id, call.left()).await?;
             Ok(message::JobResponse { found })
+        })
+    }
+
+    fn requeue_dead_jobs(
+        &self,
+        request: message::RequeueDeadJobsRequest,
+        call: Call,
+    ) -> Reply<message::RequeueDeadJobsResponse> {
+        self.authenticated(call, |client, call| async move {
+            let requeued = client.requeue_dead_jobs(&request.queue, call.left()).await?;
+            Ok(message::RequeueDeadJobsResponse { requeued })
         })
     }
 

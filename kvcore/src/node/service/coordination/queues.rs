@@ -9,7 +9,7 @@ use crate::rpc::convert;
 use crate::rpc::message::{self, executed};
 use crate::types::command::integer;
 use crate::types::queue::{JobState, LISTED_JOBS, QueueStats};
-use crate::types::{Command, Consistency, Result, Room};
+use crate::types::{Command, Consistency, Result, Room, limits};
 
 pub(super) async fn claim(
     disk: &Disk,
@@ -21,39 +21,56 @@ pub(super) async fn claim(
     // Like a delete, it is admitted when space is low: consumers free space.
     disk.space.admit(true)?;
     let queue = command.mutation.keys().next().unwrap_or_default().to_vec();
-    let Some((id, revision)) = replica.claim(command, timeout).await? else { return Ok(None) };
-    // The session stores neither, so a retry reads them again. This replica has applied the claim.
-    let value = replica.read(&id.value_key(&queue), Consistency::Stale).await?.0.map(|it| it.0);
-    let state = replica.read(&id.state_key(&queue), Consistency::Stale).await?.0;
-    let state =
-        state.filter(|it| it.1 == revision).and_then(|it| JobState::decode(integer(&it.0)?));
-    room.grow(value.as_ref().map_or(0, |value| value.len()))?;
-    let attempts = state.map_or(0, |state| state.attempts);
-    Ok(Some(executed::Result::Claimed(message::ClaimedJob {
-        id: id.to_string(),
-        revision,
-        attempts,
-        value,
-    })))
+    let (mut jobs, mut bytes) = (Vec::new(), 0);
+    for (id, revision) in replica.claim(command, timeout).await? {
+        // The session stores neither the value nor the attempts, so a retry reads them again. This replica has applied the claim.
+        let (mut value, value_omitted) = (None, bytes >= limits::PAGE_BYTES);
+        if !value_omitted {
+            value = replica.read(&id.value_key(&queue), Consistency::Stale).await?.0.map(|it| it.0);
+        }
+        let state = replica.read(&id.state_key(&queue), Consistency::Stale).await?.0;
+        let state =
+            state.filter(|it| it.1 == revision).and_then(|it| JobState::decode(integer(&it.0)?));
+        bytes += value.as_ref().map_or(0, |value| value.len());
+        let (id, attempts) = (id.to_string(), state.map_or(0, |state| state.attempts));
+        jobs.push(message::ClaimedJob {
+            id,
+            revision,
+            attempts,
+            value,
+            value_omitted,
+            others: Vec::new(),
+        });
+    }
+    room.grow(bytes)?;
+    let mut jobs = jobs.into_iter();
+    Ok(jobs.next().map(|first| {
+        executed::Result::Claimed(message::ClaimedJob { others: jobs.collect(), ..first })
+    }))
 }
 
 pub(super) async fn inspect(
     host: &Host,
     replica: &Replica,
     request: &message::InspectQueue,
+    timeout: Duration,
 ) -> Result<executed::Result> {
+    if request.wait_ms > 0 {
+        replica.wait_for_job(&request.queue, request.wait_ms, timeout).await?;
+    }
     let listed = request.dead.min(LISTED_JOBS) as usize;
-    let (stats, ids) =
+    let (stats, jobs) =
         replica.inspect_queue(request.queue.clone(), listed, &host.reads.lookups).await?;
     let QueueStats { ready, delayed, claimed, dead, oldest_age } = stats;
-    let (oldest_age_ms, dead_ids) =
-        (convert::millis(oldest_age), ids.iter().map(ToString::to_string).collect());
+    let (dead_ids, died_at_ms) =
+        jobs.iter().map(|(id, time_ms)| (id.to_string(), *time_ms)).unzip();
     Ok(executed::Result::Queue(message::InspectedQueue {
         ready,
         delayed,
         claimed,
         dead,
-        oldest_age_ms,
+        oldest_age_ms: convert::millis(oldest_age),
         dead_ids,
+        died_at_ms,
     }))
 }

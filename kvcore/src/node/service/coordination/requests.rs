@@ -20,6 +20,7 @@ use crate::rpc::message::{self, execute, executed};
 use crate::rpc::operation::weight;
 use crate::types::config::NodeOptions;
 use crate::types::expiry::{LeaseId, Ttl, check_renewed_ttl, check_ttl};
+use crate::types::level::CLAIM_BATCHES;
 use crate::types::queue::check_queue_prefix;
 use crate::types::watch::{Filter, Journaled};
 use crate::types::{
@@ -111,14 +112,19 @@ pub(in crate::node::service) async fn serve(
             .await
             .map_err(|error| damaged(&service.cluster, &service.host, replica, error));
         }
-        Step::Claim(_) => {
+        Step::Claim(claim) => {
+            if service.cluster.state().level < CLAIM_BATCHES {
+                claim.count = 1;
+            }
             let claimed = queues::claim(&service.disk, replica, execute.try_into()?, room, timeout);
             let Some(claimed) = claimed.await.transpose() else {
                 return Ok(service.cluster.executed(None));
             };
             claimed
         }
-        Step::InspectQueue(request) => queues::inspect(&service.host, replica, request).await,
+        Step::InspectQueue(request) => {
+            queues::inspect(&service.host, replica, request, timeout).await
+        }
         Step::Declare(step) => leaf::serve(service, replica, step).await,
         Step::Recall(recall) => retries::serve(replica, recall).await,
         Step::Poll(request) => {

@@ -19,9 +19,10 @@ use crate::node::service::replica_checks::admit_part;
 use crate::partition::{Attaching, Coordinating, Replica, TURN_WAIT};
 use crate::rpc::convert;
 use crate::types::command::Written;
+use crate::types::queue::{JobId, JobState, Phase};
 use crate::types::transaction::{AttemptId, Check, LEASE_CHECK, Part, Priority, Step, Votes};
 use crate::types::{
-    Command, Error, Kind, Layout, Mutation, Outcome, PartitionId, Result, Room, limits,
+    Change, Command, Error, Kind, Layout, Mutation, Outcome, PartitionId, Result, Room, limits,
 };
 
 /// Partitions that are asked at once.
@@ -174,7 +175,32 @@ impl Coordinator<'_> {
             // This includes the stored result of an earlier try.
             _ => State::Aborted,
         };
+        if matches!(cleanup.state, State::Committed) {
+            drop(cleanup);
+            self.await_jobs(attempt).await;
+        }
         Ok(outcome)
+    }
+
+    /// Waits until a committed attempt's jobs are in their queues, so that the producer's next job comes after them. If a
+    /// queue's partition stays unavailable, the commit is reported anyway.
+    async fn await_jobs(&self, attempt: AttemptId) {
+        let queues = Vec::from_iter(
+            self.others.iter().filter(|(_, part)| adds_job(part)).map(|(to, _)| *to),
+        );
+        if queues.is_empty() {
+            return;
+        }
+        let (service, longest) =
+            (self.service, self.service.cluster.timers.for_network(VOTE_TIMEOUT));
+        let timeout = longest.min(self.left() / 2);
+        let resolve = &Mutation::Complete { steps: vec![Step::Resolve { attempt, commit: true }] };
+        let resolved = stream::iter(queues).for_each_concurrent(AT_ONCE, |to| async move {
+            while participant::ask(service, to, resolve, None, timeout).await.is_err() {
+                tokio::time::sleep(LONGEST_PAUSE).await;
+            }
+        });
+        drop(tokio::time::timeout(timeout, Box::pin(resolved)).await);
     }
 
     /// Collects the votes; `None` if a participant is contended. Those that took no locks are removed from `cleanup`.
@@ -278,6 +304,15 @@ impl Coordinator<'_> {
         });
         drop(tokio::time::timeout(timeout, sent).await);
     }
+}
+
+fn adds_job(part: &Part) -> bool {
+    part.writes.iter().any(|write| match write {
+        Change::Put { key, value } => {
+            JobId::of_state_key(key).is_some() && JobState::in_phase(value, Phase::Ready).is_some()
+        }
+        Change::Delete { .. } => false,
+    })
 }
 
 /// A participant's failure. Whether or not it has prepared, the attempt will not commit.

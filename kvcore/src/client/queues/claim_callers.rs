@@ -4,18 +4,17 @@
 //! would pile up such requests, and each would take a job and return it to the end of the queue.
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Sender;
 
-use crate::types::queue::ClaimOptions;
+use crate::types::consumer::ClaimOptions;
 
 /// Where the task of a claim sends its result.
 pub(in crate::client) struct Caller<T> {
     /// The queue, and the options that the job depends on.
-    request: (Bytes, Duration, u32, bool),
+    request: (Bytes, ClaimOptions),
     /// `None` once the task is ending.
     result: Mutex<Option<Sender<T>>>,
 }
@@ -52,10 +51,9 @@ impl<T> Callers<T> {
         options: ClaimOptions,
         sender: Sender<T>,
     ) -> Option<Arc<Caller<T>>> {
-        let ClaimOptions { wait, ttl, max_attempts, manual_renewal } = options;
-        let request = (queue.clone(), ttl, max_attempts, manual_renewal);
+        let request = (queue.clone(), ClaimOptions { consumer: None, ..options });
         let new = |request, sender| Arc::new(Caller { request, result: Mutex::new(Some(sender)) });
-        if wait.is_some() {
+        if options.wait.is_some() {
             return Some(new(request, sender));
         }
         let mut callers = self.0.lock();
@@ -74,6 +72,8 @@ impl<T> Callers<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use tokio::sync::oneshot::channel;
 
     use super::*;

@@ -4,28 +4,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt, stream};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::claim_callers::Caller;
-use super::queue::{Claim, claim_lost};
-use super::renewal::{Holder, Renewal, Renewed};
+use super::end::{Claim, claim_lost};
+use crate::client::coordination::renewal::{Holder, Renewal, Renewed};
+use crate::client::misuse::Misuse;
 use crate::client::operations::{Client, unexpected};
 use crate::client::retry::WhenBlocked;
 use crate::client::transaction::commit::nothing_applied;
 use crate::rpc::convert;
 use crate::rpc::message::{self, executed};
+use crate::types::consumer::{ClaimOptions, JobOutcome};
 use crate::types::coordination::Coordination;
-use crate::types::expiry::check_renewed_ttl;
-use crate::types::queue::{ClaimOptions, JobId, queue_prefix};
+use crate::types::queue::{JobId, queue_prefix};
 use crate::types::transaction::{Check, Part};
-use crate::types::{Error, Kind, Mutation, Result};
+use crate::types::{Error, Freshness, Kind, Mutation, Result};
 
 /// The longest that one request waits at the leader.
-const WAIT: Duration = Duration::from_secs(1);
+pub(super) const WAIT: Duration = Duration::from_secs(1);
 /// The pause after a failed request.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// The jobs of one answer for which further requests are in flight.
+const AT_ONCE: usize = 16;
 
 /// A call gives up after so many claims in a row have expired before it got them.
 const EXPIRED_CLAIMS: u32 = 3;
@@ -37,6 +41,8 @@ pub struct Job {
     pub claim: Claim,
     /// Its value.
     pub value: Bytes,
+    /// The delay if this attempt fails.
+    pub backoff: Duration,
     /// Renews the claim.
     pub holder: Arc<Holder>,
 }
@@ -56,13 +62,15 @@ impl TryFrom<message::Executed> for Answer {
 }
 
 impl Job {
-    /// Stops renewing, unless acknowledging or retrying has failed in a way that allows another try.
+    /// Stops renewing after a call that ends the attempt. If the store has failed, the call can be repeated until the claim expires.
     ///
     /// # Errors
     /// That of `result`.
     pub fn end_with(&self, result: Result<()>) -> Result<()> {
-        if result.as_ref().err().is_none_or(|error| error.kind() == Kind::Conflict) {
-            self.holder.detach();
+        match result.as_ref().map_err(Error::kind) {
+            Ok(()) | Err(Kind::Conflict) => _ = self.holder.detach(),
+            Err(Kind::InvalidArgument) => {}
+            Err(_) => self.holder.stop_renewing(),
         }
         result
     }
@@ -80,15 +88,18 @@ impl Client {
         timeout: Duration,
     ) -> Result<Option<Job>> {
         let queue = queue_prefix(name)?;
-        check_renewed_ttl(options.ttl)?;
-        if options.max_attempts == 0 {
-            return Err(Error::new(Kind::InvalidArgument, "max_attempts must be at least 1"));
-        }
+        options.validate()?;
         let (tell, told) = oneshot::channel();
         if let Some(caller) = self.background.claims.attach(&queue, options, tell) {
             self.spawn_claim(queue, options, caller, timeout);
         }
-        told.await.unwrap_or_else(|_| Err(Error::new(Kind::Cancelled, "the client was closed")))
+        let job =
+            told.await.map_err(|_| Error::new(Kind::Cancelled, "the client was closed"))??;
+        if let (Some(job), Some(consumer), false) = (&job, options.consumer, options.manual_renewal)
+        {
+            self.background.unfinished.add(consumer, options.ttl, &job.holder);
+        }
+        Ok(job)
     }
 
     /// Claims in a task, so that a job that arrives after its caller has left is returned at once.
@@ -106,8 +117,13 @@ impl Client {
         let claim = async move {
             let (begun, mut expired) = (Instant::now(), 0);
             let claimed = loop {
-                let wait = left().min(WAIT).min(options.ttl / 3);
-                match client.claim_once(&queue, options, wait, timeout).await {
+                if options.consumer.is_some_and(|it| client.background.unfinished.is_overdue(it))
+                    && !left().is_zero()
+                {
+                    Misuse::UnfinishedJob.warn_async().await;
+                }
+                let jobs = client.claim_once(&queue, options, 1, left(), timeout).await;
+                match jobs.map(|mut jobs| jobs.pop()) {
                     // That job is gone, and others may be ready.
                     Err(error)
                         if error.kind() == Kind::NotFound
@@ -142,27 +158,42 @@ impl Client {
     /// Returns a job that no consumer has received, without using up an attempt. If that fails, its claim expires.
     pub async fn unclaim(&self, job: Job, timeout: Duration) {
         job.holder.detach();
-        drop(self.retry_job(&job.claim.unused(), Duration::ZERO, timeout).await);
+        drop(self.end_job(&job.claim, &JobOutcome::Released, Duration::ZERO, timeout).await);
     }
 
-    async fn claim_once(
+    /// As [`unclaim`](Client::unclaim), in the background, for a job that has no holder yet.
+    fn spawn_release(&self, claim: Claim, timeout: Duration) {
+        let client = self.clone();
+        let release = async move {
+            drop(client.end_job(&claim, &JobOutcome::Released, Duration::ZERO, timeout).await);
+        };
+        self.background.spawn_releasing(release.boxed());
+    }
+
+    /// Sends one request for up to `count` jobs. If it claims some but none can be used, it fails with `NotFound` for a
+    /// deleted job or `Conflict` for an expired claim.
+    pub(super) async fn claim_once(
         &self,
         queue: &Bytes,
         options: ClaimOptions,
+        count: u16,
         wait: Duration,
         timeout: Duration,
-    ) -> Result<Option<Job>> {
-        let ClaimOptions { ttl, max_attempts, manual_renewal, .. } = options;
+    ) -> Result<Vec<Job>> {
+        let ClaimOptions { ttl, max_attempts, .. } = options;
         self.declare_queues(queue.clone(), timeout).await.map_err(nothing_applied)?;
+        let wait = wait.min(WAIT).min(ttl / 3);
         let wait_ms = convert::millis(wait) as u32;
-        let command = Mutation::Coordinate(Coordination::Claim {
+        // The leader chooses the command that it logs.
+        let command = Mutation::Coordinate(Coordination::ClaimMany {
             queue: queue.clone(),
             ttl,
             max_attempts,
+            count,
             wait_ms,
         });
         let _room = self.in_flight.take(command.weight())?;
-        let (mut sent, partition) = (self.seam.clock.monotonic(), self.layout.leaf_of(queue));
+        let (sent, partition) = (self.seam.clock.monotonic(), self.layout.leaf_of(queue));
         let answer = self.settle_renewed(
             partition,
             command,
@@ -170,10 +201,31 @@ impl Client {
             timeout.saturating_add(wait),
             |_| {},
         );
-        let Answer(Some(message::ClaimedJob { id, revision, attempts, value })) = answer.await?
-        else {
-            return Ok(None);
-        };
+        let Answer(Some(mut first)) = answer.await? else { return Ok(Vec::new()) };
+        let others = std::mem::take(&mut first.others);
+        let all = stream::iter([first].into_iter().chain(others));
+        let mut held: Vec<_> = all
+            .map(|job| self.hold(queue, job, options, sent, timeout))
+            .buffered(AT_ONCE)
+            .collect()
+            .await;
+        if held.iter().any(Result::is_ok) {
+            held.retain(Result::is_ok);
+        }
+        held.into_iter().collect()
+    }
+
+    /// Starts holding a job that was claimed by a request sent at `sent`.
+    async fn hold(
+        &self,
+        queue: &Bytes,
+        job: message::ClaimedJob,
+        options: ClaimOptions,
+        mut sent: Duration,
+        timeout: Duration,
+    ) -> Result<Job> {
+        let ClaimOptions { ttl, max_attempts, manual_renewal, .. } = options;
+        let message::ClaimedJob { id, revision, attempts, mut value, value_omitted, .. } = job;
         let claim = Claim {
             queue: queue.clone(),
             id: JobId::parse(&id)?,
@@ -181,22 +233,32 @@ impl Client {
             attempts,
             last: attempts >= max_attempts,
         };
+        let release = |error: &Error| {
+            if error.kind() != Kind::Conflict {
+                self.spawn_release(claim.clone(), timeout);
+            }
+        };
+        if value_omitted {
+            let found = self.get(claim.id.value_key(queue), Freshness::default(), timeout).boxed();
+            value = found.await.inspect_err(release)?.value.map(|it| it.0);
+        }
         let value = match value {
             _ if attempts == 0 => return Err(claim_lost()),
             Some(value) => Bytes::copy_from_slice(&value),
             None => {
                 // A bulk delete has removed one of its keys.
                 let rest = Part::new([Check::absent(claim.id.value_key(queue))], claim.deletes());
-                self.commit(None, rest, timeout).await?;
+                self.commit(None, rest, timeout).boxed().await?;
                 return Err(Error::new(Kind::NotFound, "the job was deleted"));
             }
         };
         let (renewal, now) = (Renewal::manual_if(manual_renewal), self.seam.clock.monotonic());
         if renewal.is_due_at_start(ttl, now.saturating_sub(sent)) {
-            self.renew_claim(&claim, ttl, timeout).await?;
+            self.renew_claim(&claim, ttl, timeout).boxed().await.inspect_err(release)?;
             sent = now;
         }
-        let holder = Holder::start(self, Renewed::Job(claim.clone()), ttl, renewal, sent);
-        Ok(Some(Job { claim, value, holder: Arc::new(holder) }))
+        let backoff = options.delay_after(attempts, self.seam.entropy.next_u64());
+        let holder = Holder::start(self, Renewed::Job(claim.clone(), backoff), ttl, renewal, sent);
+        Ok(Job { claim, value, backoff, holder: Arc::new(holder) })
     }
 }

@@ -1,0 +1,170 @@
+//! `Job`: the handle of a claimed job.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+
+use super::handle::Handle;
+use crate::api::client::Client;
+use crate::api::config::options::CallOptions;
+use crate::api::execution::op::Op;
+use crate::client::{self, Claim, Run};
+use crate::types::Result;
+use crate::types::consumer::JobOutcome;
+use crate::types::queue::queue_name;
+
+/// A claimed job, by default renewed in the background.
+///
+/// Cheap to clone and usable from any thread. Dropping the last clone without [`ack`](Job::ack) is a
+/// [`fail`](Job::fail) in the background. If its client is closed first, the claim expires after its TTL.
+#[derive(Clone)]
+#[must_use = "dropping a job retries it"]
+pub struct Job {
+    claim: Claim,
+    value: Bytes,
+    pub(super) handle: Arc<Handle<client::Job>>,
+    /// For the job of a worker.
+    pub(super) run: Option<Arc<Handle<Run>>>,
+}
+
+impl Job {
+    pub(super) fn new(owner: Client, job: client::Job, run: Option<Run>) -> Job {
+        let run = run.map(|run| Handle::new(owner.clone(), run));
+        Job {
+            claim: job.claim.clone(),
+            value: job.value.clone(),
+            handle: Handle::new(owner, job),
+            run,
+        }
+    }
+
+    /// The name of its queue.
+    pub fn queue(&self) -> &[u8] {
+        queue_name(&self.claim.queue)
+    }
+
+    /// Its id, which is the same in every attempt.
+    pub fn id(&self) -> String {
+        self.claim.id.to_string()
+    }
+
+    /// Its value.
+    pub fn value(&self) -> &Bytes {
+        &self.value
+    }
+
+    /// How many times it has been claimed, including this time.
+    pub fn attempts(&self) -> u32 {
+        self.claim.attempts
+    }
+
+    /// Deletes the job, because it is done.
+    ///
+    /// # Errors
+    /// `Conflict` if the claim has ended; otherwise as [`Client::put`]. Renewal then stops, and the call can be
+    /// repeated until the claim expires.
+    pub fn ack(&self) -> Op<()> {
+        self.end(JobOutcome::Done, None)
+    }
+
+    /// Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list instead.
+    ///
+    /// # Errors
+    /// As [`ack`](Job::ack).
+    pub fn retry(&self, delay: Duration) -> Op<()> {
+        self.end(JobOutcome::Failed(String::new()), Some(delay))
+    }
+
+    /// As [`retry`](Job::retry), with the claim's backoff as the delay. After the last attempt the dead-letter list keeps `error`.
+    ///
+    /// # Errors
+    /// As [`ack`](Job::ack).
+    pub fn fail(&self, error: String) -> Op<()> {
+        self.end(JobOutcome::Failed(error), None)
+    }
+
+    /// Returns the job to the end of its queue, without using up an attempt.
+    ///
+    /// # Errors
+    /// As [`ack`](Job::ack).
+    pub fn release(&self) -> Op<()> {
+        self.end(JobOutcome::Released, None)
+    }
+
+    /// Restarts the TTL of the claim.
+    ///
+    /// # Errors
+    /// `Conflict` if it [may be lost](Job::is_lost); otherwise as [`Client::put`].
+    pub fn renew(&self) -> Op<()> {
+        self.start(|_, job, timeout| job.holder.renew(timeout))
+    }
+
+    /// Whether the claim may have ended: it was not renewed for a whole TTL, the job was acknowledged, retried or deleted,
+    /// or its client is closed.
+    pub fn is_lost(&self) -> bool {
+        self.handle.opened().map_or(true, |job| job.holder.is_lost())
+    }
+
+    /// Completes when [`is_lost`](Job::is_lost) becomes true.
+    pub fn lost(&self) -> Op<()> {
+        match self.handle.opened() {
+            Ok(job) => self.handle.client.signal(job.holder.lost().boxed()),
+            Err(_) => Op::ready(Ok(())),
+        }
+    }
+
+    /// For bindings whose blocks end a job: whether this consumer has acknowledged or retried it, or was refused.
+    #[doc(hidden)]
+    pub fn has_ended(&self) -> bool {
+        self.handle.opened().is_ok_and(|job| job.holder.has_ended())
+    }
+
+    /// For the end of such a block: stops renewing at once, and stores the outcome unless the job has ended. If the
+    /// operation fails or is cancelled, that continues in the background.
+    #[doc(hidden)]
+    pub fn end_block(&self, outcome: JobOutcome) -> Op<()> {
+        if self.has_ended() {
+            return Op::ready(Ok(()));
+        }
+        self.start(|_, job, timeout| job.holder.finish(outcome, timeout))
+    }
+
+    /// For bindings that take a job before their program does. Until [`mark_delivered`](Job::mark_delivered), dropping the
+    /// job or closing its client releases it.
+    #[doc(hidden)]
+    pub fn mark_undelivered(&self) {
+        self.handle.get().into_iter().for_each(|job| job.holder.mark_undelivered());
+    }
+
+    /// Notes that the program has received the job. Taking the result of a claim does that.
+    #[doc(hidden)]
+    pub fn mark_delivered(&self) {
+        self.handle.get().into_iter().for_each(|job| job.holder.mark_delivered());
+    }
+
+    fn end(&self, outcome: JobOutcome, delay: Option<Duration>) -> Op<()> {
+        self.start(move |client, job, timeout| async move {
+            let delay = delay.unwrap_or(job.backoff);
+            job.end_with(client.end_job(&job.claim, &outcome, delay, timeout).await)
+        })
+    }
+
+    fn start<F: Future<Output = Result<()>> + Send + 'static>(
+        &self,
+        work: impl FnOnce(client::Client, client::Job, Duration) -> F,
+    ) -> Op<()> {
+        let timeout = self.handle.client.timeout(&CallOptions::default());
+        match self.handle.opened() {
+            Ok(job) => self.handle.client.start(|client| work(client, job.clone(), timeout)),
+            Err(error) => Op::ready(Err(error)),
+        }
+    }
+}
+
+impl std::fmt::Debug for Job {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Job").field("id", &self.id()).field("attempts", &self.attempts()).finish()
+    }
+}

@@ -1,0 +1,136 @@
+//! Renews and ends the claims of jobs.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::client::operations::Client;
+use crate::types::consumer::{JobOutcome, encode_death, error_text};
+use crate::types::expiry::{Expiry, Fence};
+use crate::types::queue::{JobId, JobState, Phase};
+use crate::types::transaction::Part;
+use crate::types::{Change, Error, Kind, Result, Revision, limits};
+
+/// All that it takes to renew or end the claim of a job.
+#[derive(Clone, Debug)]
+pub struct Claim {
+    /// The prefix of the queue's keys.
+    pub queue: Bytes,
+    /// The job.
+    pub id: JobId,
+    /// The revision of its state.
+    pub token: Revision,
+    /// Its attempts, including this one.
+    pub attempts: u32,
+    /// Whether it gets no further attempt.
+    pub last: bool,
+}
+
+impl Claim {
+    /// The condition that it is not lost.
+    pub fn fence(&self) -> Fence {
+        Fence { key: self.id.state_key(&self.queue), token: self.token }
+    }
+
+    /// The writes that acknowledge the job.
+    pub fn deletes(&self) -> Vec<Change> {
+        [self.id.value_key(&self.queue), self.id.state_key(&self.queue)]
+            .map(|key| Change::Delete { key })
+            .into()
+    }
+}
+
+pub(in crate::client) fn claim_lost() -> Error {
+    let message = "the job is no longer claimed by this consumer, so nothing was written: it was acknowledged, retried or deleted, or the claim expired; claim the next job";
+    Error::new(Kind::Conflict, message)
+}
+
+/// The write that makes a job ready after a delay.
+pub(super) fn schedule(key: Bytes, attempts: u32, delay: Duration) -> Result<(Change, Expiry)> {
+    let (phase, expiry) = match delay {
+        Duration::ZERO => (Phase::Ready, Expiry::Never),
+        _ if delay <= limits::LONGEST_TTL => (Phase::Delayed, Expiry::After(delay)),
+        _ => {
+            return Err(Error::new(
+                Kind::InvalidArgument,
+                "delay is out of range (0 to 100 years)",
+            ));
+        }
+    };
+    Ok((Change::Put { key, value: JobState { phase, attempts }.encode() }, expiry))
+}
+
+impl Client {
+    /// Ends an attempt. A job that has failed becomes ready after `delay`.
+    ///
+    /// # Errors
+    /// `Conflict` if the claim is lost; as [`commit`](Client::commit).
+    pub async fn end_job(
+        &self,
+        claim: &Claim,
+        outcome: &JobOutcome,
+        delay: Duration,
+        timeout: Duration,
+    ) -> Result<()> {
+        let fence = claim.fence();
+        let write = match outcome {
+            JobOutcome::Done => {
+                let part = Part::new([], claim.deletes());
+                return self.commit_fenced(None, part, Some(fence), timeout).await.map(drop);
+            }
+            JobOutcome::Failed(_) => schedule(fence.key.clone(), claim.attempts, delay)?,
+            JobOutcome::Released => {
+                schedule(fence.key.clone(), claim.attempts.saturating_sub(1), Duration::ZERO)?
+            }
+        };
+        match outcome {
+            JobOutcome::Failed(error) if claim.last => {
+                self.move_to_dead(claim, error, timeout).await
+            }
+            _ => self.write(write, Some(fence), None, timeout).await.map(drop),
+        }
+    }
+
+    async fn move_to_dead(&self, claim: &Claim, error: &str, timeout: Duration) -> Result<()> {
+        let (&Claim { ref queue, id, attempts, .. }, begun) = (claim, Instant::now());
+        let commit = |error: &str| {
+            let (key, value) =
+                (id.state_key(queue), JobState { phase: Phase::Dead, attempts }.encode());
+            let record = match error {
+                "" => Change::Delete { key: id.error_key(queue) },
+                _ => Change::Put {
+                    key: id.error_key(queue),
+                    value: encode_death(self.time().now_ms(), error),
+                },
+            };
+            let part = Part::new([], vec![Change::Put { key, value }, record]);
+            self.commit_fenced(
+                None,
+                part,
+                Some(claim.fence()),
+                timeout.saturating_sub(begun.elapsed()),
+            )
+        };
+        match commit(error).await {
+            // A queue that has reached its size quota takes only the state.
+            Err(refusal) if refusal.kind() == Kind::TooLarge => commit("").await?,
+            committed => committed?,
+        };
+        let error = error_text(if error.is_empty() { "none was reported" } else { error });
+        self.warn_of_job(claim, format_args!("moved to the dead-letter list; last error: {error}"));
+        Ok(())
+    }
+
+    /// Restarts the TTL of a claim.
+    ///
+    /// # Errors
+    /// As [`end_job`](Client::end_job).
+    pub async fn renew_claim(&self, claim: &Claim, ttl: Duration, timeout: Duration) -> Result<()> {
+        match self.set_ttl(claim.fence().key, Some(ttl), Some(claim.token), timeout).await {
+            Ok(true) => Ok(()),
+            Err(error) if error.kind() != Kind::Conflict => Err(error),
+            _ => Err(claim_lost()),
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Adds jobs: one, several, one with a deduplication key, or as part of a one-shot commit.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use super::end::{Claim, schedule};
+use crate::client::operations::{Attempt, Client};
+use crate::client::transaction::commit::{fenced, nothing_applied};
+use crate::types::expiry::{Expiry, Fence};
+use crate::types::queue::{JobId, dedup_key, queue_prefix};
+use crate::types::transaction::{Check, Part};
+use crate::types::{Change, Error, Freshness, Kind, Outcome, Result, SessionId, limits};
+
+/// Cluster time that goes back by more than this was wrong, and job ids follow it.
+const LARGEST_CORRECTION_MS: u64 = 5000;
+/// The most jobs that one call adds. Each is two writes.
+const JOBS_AT_ONCE: usize = limits::BATCH_OPERATIONS / 2;
+
+/// The time and the counter of the next job id. A transaction adds its jobs in the order of their ids, so neither a small
+/// correction of cluster time nor an overflow of the counter may lower them.
+fn next_position((latest_ms, counter): (u64, u16), now_ms: u64) -> (u64, u16) {
+    if latest_ms.checked_sub(now_ms).is_none_or(|back| back > LARGEST_CORRECTION_MS) {
+        return (now_ms, 0);
+    }
+    counter.checked_add(1).map_or((latest_ms + 1, 0), |counter| (latest_ms, counter))
+}
+
+impl Client {
+    /// The id of a new job, and the writes that add it to the queue with this prefix.
+    ///
+    /// # Errors
+    /// `InvalidArgument` for a delay above 100 years.
+    pub fn new_job(
+        &self,
+        queue: &[u8],
+        value: Bytes,
+        delay: Duration,
+        attempt: Option<Attempt>,
+    ) -> Result<(JobId, Part)> {
+        let id = match attempt {
+            // Every attempt must report the same id.
+            Some(it) => {
+                JobId::new(it.not_after_ms, it.sequence as u16, it.session.0 ^ it.sequence >> 16)
+            }
+            None => {
+                let (now_ms, mut latest) =
+                    (self.time().now_ms(), self.background.latest_job.lock());
+                *latest = next_position(*latest, now_ms);
+                JobId::new(latest.0, latest.1, self.seam.entropy.next_u64())
+            }
+        };
+        let (state, expiry) = schedule(id.state_key(queue), 0, delay)?;
+        let writes = vec![Change::Put { key: id.value_key(queue), value }, state];
+        Ok((
+            id,
+            Part {
+                expiries: [Expiry::Never, expiry].into_iter().collect(),
+                ..Part::new([], writes)
+            },
+        ))
+    }
+
+    /// Adds a job. `attempt` numbers it in the caller's own session.
+    ///
+    /// # Errors
+    /// `InvalidArgument`; as [`commit`](Client::commit), and the first time as [`colocate`](Client::colocate).
+    pub async fn enqueue(
+        &self,
+        attempt: Option<Attempt>,
+        name: &[u8],
+        value: Bytes,
+        delay: Duration,
+        timeout: Duration,
+    ) -> Result<JobId> {
+        let (queue, begun) = (queue_prefix(name)?, Instant::now());
+        let (id, part) = self.new_job(&queue, value, delay, attempt)?;
+        self.declare_queues(queue, timeout).await.map_err(nothing_applied)?;
+        self.commit(attempt, part, timeout.saturating_sub(begun.elapsed())).await.map(|_| id)
+    }
+
+    /// Adds jobs atomically, in this order.
+    ///
+    /// # Errors
+    /// `TooLarge` above 5,000 jobs; as [`enqueue`](Client::enqueue).
+    pub async fn enqueue_many(
+        &self,
+        name: Bytes,
+        values: Vec<Bytes>,
+        delay: Duration,
+        timeout: Duration,
+    ) -> Result<Vec<JobId>> {
+        queue_prefix(&name)?;
+        if values.len() > JOBS_AT_ONCE {
+            let error = Error::new(Kind::TooLarge, "too many jobs for one call; add them in parts");
+            return Err(error.with("count", values.len()).with("limit", JOBS_AT_ONCE));
+        }
+        let jobs = values.into_iter().map(|value| (name.clone(), value, delay)).collect();
+        Ok(self.commit_jobs(None, Part::default(), None, &[], jobs, timeout).await?.1)
+    }
+
+    /// Adds a job, unless the queue got one with this key within that job's window. Returns the id of either.
+    ///
+    /// # Errors
+    /// As [`enqueue`](Client::enqueue).
+    pub async fn enqueue_once(
+        &self,
+        name: &[u8],
+        value: Bytes,
+        key: &[u8],
+        window: Duration,
+        delay: Duration,
+        timeout: Duration,
+    ) -> Result<JobId> {
+        let (queue, begun) = (queue_prefix(name)?, Instant::now());
+        let (key, left) = (dedup_key(&queue, key)?, || timeout.saturating_sub(begun.elapsed()));
+        if !(Duration::from_millis(1)..=limits::LONGEST_TTL).contains(&window) {
+            let message = "the deduplication window is out of range (1 ms to 100 years)";
+            return Err(Error::new(Kind::InvalidArgument, message));
+        }
+        let (id, mut part) = self.new_job(&queue, value, delay, None)?;
+        part.checks.push((0, Check::absent(key.clone())));
+        part.expiries.set(part.writes.len(), Expiry::After(window));
+        part.writes.push(Change::Put { key: key.clone(), value: id.to_string().into() });
+        self.declare_queues(queue, timeout).await.map_err(nothing_applied)?;
+        loop {
+            let refusal = match self.commit(None, part.clone(), left()).await {
+                // A full queue may have the job already.
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        Kind::Conflict | Kind::TooLarge | Kind::StorageFull
+                    ) =>
+                {
+                    error
+                }
+                committed => return committed.map(|_| id),
+            };
+            let found = self.get(key.clone(), Freshness::default(), left()).await;
+            match found.map_err(nothing_applied)?.value {
+                Some((earlier, _)) => return JobId::parse(&String::from_utf8_lossy(&earlier)),
+                // The window has just ended.
+                None if refusal.kind() == Kind::Conflict => {}
+                None => return Err(refusal),
+            }
+        }
+    }
+
+    /// Commits `part`, acknowledges `acks` and adds `jobs`, each a queue's name, a value and a delay. Returns the results
+    /// of the part's writes, and the ids of the jobs.
+    ///
+    /// # Errors
+    /// As [`commit_fenced`](Client::commit_fenced), [`end_job`](Client::end_job) and [`enqueue`](Client::enqueue).
+    pub async fn commit_jobs(
+        &self,
+        attempt: Option<Attempt>,
+        mut part: Part,
+        fence: Option<Fence>,
+        acks: &[Claim],
+        jobs: Vec<(Bytes, Bytes, Duration)>,
+        timeout: Duration,
+    ) -> Result<(Vec<Outcome>, Vec<JobId>)> {
+        let (begun, writes) = (Instant::now(), part.writes.len());
+        let (mut ids, mut any_queue) = (Vec::new(), None);
+        for (index, (name, value, delay)) in (0_u64..).zip(jobs) {
+            // Ids derive from the attempt. The index goes into bits that its sequence does not change.
+            let seed =
+                attempt.map(|it| Attempt { session: SessionId(it.session.0 ^ index << 48), ..it });
+            let (id, job) =
+                self.new_job(any_queue.insert(queue_prefix(&name)?), value, delay, seed)?;
+            for (at, write) in job.writes.into_iter().enumerate() {
+                part.expiries.set(part.writes.len(), job.expiries.of(at));
+                part.writes.push(write);
+            }
+            ids.push(id);
+        }
+        part.writes.extend(acks.iter().flat_map(Claim::deletes));
+        if let Some(queue) = any_queue {
+            self.declare_queues(queue, timeout).await.map_err(nothing_applied)?;
+        }
+        let fences = Vec::from_iter(acks.iter().map(Claim::fence).chain(fence));
+        let left = timeout.saturating_sub(begun.elapsed());
+        let mut outcomes = fenced(part, &fences, |part| self.commit(attempt, part, left)).await?;
+        outcomes.truncate(writes);
+        Ok((outcomes, ids))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_rise_unless_the_time_was_far_ahead() {
+        assert_eq!(next_position((9000, 7), 9001), (9001, 0));
+        assert_eq!(next_position((9000, 7), 8000), (9000, 8));
+        assert_eq!(next_position((9000, u16::MAX), 9000), (9001, 0));
+        assert_eq!(next_position((9000, 7), 1000), (1000, 0));
+    }
+}

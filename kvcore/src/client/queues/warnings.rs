@@ -1,0 +1,50 @@
+//! Warnings about jobs. A program that has not set up logging gets them on stderr, so that no job fails unseen.
+
+use std::fmt::Arguments;
+use std::io::Write;
+use std::sync::Arc;
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+
+use super::end::Claim;
+use crate::client::operations::Client;
+use crate::types::queue::queue_label;
+
+/// Further warnings are dropped while so many bytes wait for stderr.
+const PENDING_BYTES: usize = 256 * 1024;
+
+/// The lines that wait for stderr; `None` unless a thread is writing them.
+pub(in crate::client) type Warnings = Arc<Mutex<Option<String>>>;
+
+impl Client {
+    pub(super) fn warn_of_job(
+        &self,
+        Claim { queue, id, attempts, .. }: &Claim,
+        message: Arguments<'_>,
+    ) {
+        self.warn_of_queue(queue, format_args!("job {id}, attempt {attempts}: {message}"));
+    }
+
+    /// Does not block. To be called inside the runtime.
+    pub(super) fn warn_of_queue(&self, queue: &[u8], message: Arguments<'_>) {
+        let line = format!("queue `{}`: {message}", queue_label(queue));
+        if tracing::dispatcher::has_been_set() {
+            return tracing::warn!(target: "distkv::queue", "{line}");
+        }
+        let (warnings, line) = (self.background.warnings.clone(), format!("distkv: {line}\n"));
+        match &mut *warnings.lock() {
+            Some(pending) if pending.len() >= PENDING_BYTES => return,
+            Some(pending) => return pending.push_str(&line),
+            idle => *idle = Some(line),
+        }
+        let take = move || {
+            let mut pending = warnings.lock();
+            pending.take_if(|lines| lines.is_empty());
+            pending.as_mut().map(std::mem::take)
+        };
+        let write = |lines: String| drop(std::io::stderr().write_all(lines.as_bytes()));
+        let writing = tokio::task::spawn_blocking(move || std::iter::from_fn(take).for_each(write));
+        self.background.spawn_releasing(writing.map(drop).boxed());
+    }
+}
