@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-crate test-packages test-kotlin test-swift \
-	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-du bench-bindings placement check \
+	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
@@ -312,7 +312,7 @@ test-browser: build ## test the status page in Chromium, and save screenshots in
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r tests/operations/requirements.txt
 	SCREENSHOTS="$$PWD/dist/screenshots" .venv/bin/python -m pytest tests/operations/test_status_page.py
 
-test-frameworks: build ## run the own tests of Django, cachelib, Flask-Caching, limits and LangGraph on the adapters
+test-frameworks: build ## run the own tests of Django, cachelib, Flask-Caching, limits, LangGraph, kombu and Celery on the adapters
 	scripts/test-frameworks.sh
 
 test-c: build
@@ -464,7 +464,7 @@ bench-large: SYSTEMS ?= distkv,etcd
 bench-large: $(BINARY) ## compare gets on 10 million keys with etcd's (ETCD_BIN or PATH; 20 minutes, 18 GiB of disk): SYSTEMS=distkv,etcd
 	$(COMPARE) --systems $(SYSTEMS) --loads gets --keys 10000000 --in-flight 256 --warm-up 35 --runs 3
 
-bench-queues: $(BINARY) ## check the targets for 8 consumers, and for claims with a million jobs waiting or done (2 minutes)
+bench-queues: $(BINARY) ## check the targets for 8 consumers, for the worker, and for claims with a million jobs waiting or done (2 minutes)
 	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) queues
 
 bench-coordination: PARTS ?= latency handover fanout idle expiry
@@ -486,6 +486,9 @@ bench-sqlite: build ## compare synced puts from one Python thread with SQLite's 
 
 bench-django: build ## compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 1 minute)
 	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/django_caches.py
+
+bench-celery: build ## compare Celery on distkv and on Valkey (valkey-server or redis-server on PATH; 5 minutes)
+	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/celery_brokers.py
 
 bench-du: build ## measure the time and accuracy of `distkv du` on 10 million keys (3 minutes, 2 GiB of disk)
 	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/du.py

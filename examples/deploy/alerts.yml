@@ -158,6 +158,21 @@ groups:
           summary: "{{ $labels.job }} has no recent backup"
           description: Check the job that runs `distkv backup`. Backups are recorded from feature level 10 on.
 
+      - alert: DistkvDeadJobs
+        expr: max by (job, queue) (distkv_queue_jobs{state="dead"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.queue }} of {{ $labels.job }} has dead jobs"
+          description: Read their errors with `distkv queue dead NAME --json`. Remove the cause, then run `distkv queue requeue NAME --all`.
+
+      - alert: DistkvJobsWaiting
+        expr: max by (job, queue) (distkv_queue_wait_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Jobs wait for more than 10 minutes in the queue {{ $labels.queue }} of {{ $labels.job }}"
+          description: Check that its workers run and that their handlers return, or raise their concurrency.
+
       - alert: DistkvCertificateExpiring
         expr: distkv_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
