@@ -35,6 +35,7 @@ mod scan;
 mod transaction;
 mod update;
 mod watch;
+mod worker;
 
 uniffi::setup_scaffolding!("distkv");
 

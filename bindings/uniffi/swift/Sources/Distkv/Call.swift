@@ -34,6 +34,13 @@ func callAside<T: Sendable>(_ work: @escaping @Sendable () throws -> T) async th
     }
 }
 
+/// Throws the error of a cancelled call if the task is cancelled.
+func failIfCancelled() throws {
+    guard Task.isCancelled else { return }
+    throw DistkvError(
+        kind: .cancelled, message: "the operation was cancelled", retryable: false, maybeApplied: true, revision: nil)
+}
+
 /// Refuses what would not fit into one call: uniffi counts bytes in 32 bits, and ends the process where they are more.
 func carry(_ data: Data?...) throws {
     try carry(data.reduce(0) { $0 + ($1?.count ?? 0) })

@@ -15,12 +15,16 @@ public final class Job: Sendable {
     private let client: Client
 
     init(_ handle: JobHandle, _ client: Client) {
+        handle.markDelivered()
         id = handle.id()
         value = handle.value()
         attempts = Int(handle.attempts())
         self.handle = handle
         self.client = client
     }
+
+    /// The name of its queue.
+    public var queue: Data { handle.queue() }
 
     /// Whether the claim may have ended: it was not renewed for a whole TTL, the job was acknowledged, retried or
     /// deleted, or its client was closed.
@@ -42,12 +46,22 @@ public final class Job: Sendable {
         try await call { _ in try await self.handle.retry(delayMs: delay.milliseconds) }
     }
 
+    /// Like `retry`, with the claim's backoff as the delay. After the last attempt, the dead-letter list keeps `error`.
+    public func fail(_ error: String) async throws {
+        try await call { _ in try await self.handle.fail(reason: shortened(error)) }
+    }
+
+    /// Returns the job to the end of its queue without using up an attempt. Otherwise like `ack`.
+    public func release() async throws {
+        try await call { _ in try await self.handle.release() }
+    }
+
     /// Restarts the TTL, as `manualRenewal` requires. Throws a `conflict` if the claim may be lost.
     public func renew() async throws {
         try await call { try await self.handle.renew(cancel: $0) }
     }
 
-    /// Runs `body`. Unless that has ended the job, acknowledges it if `body` returns, and retries it if `body` throws.
+    /// Runs `body`. Unless that has ended the job, acknowledges it if `body` returns, and fails it if `body` throws.
     @discardableResult
     public func process<T: Sendable>(
         isolation: isolated (any Actor)? = #isolation, _ body: (Job) async throws -> T
@@ -56,10 +70,19 @@ public final class Job: Sendable {
         do {
             result = try await body(self)
         } catch {
-            if !handle.hasEnded() { try? await retry() }
+            try? await handle.endBlock(outcome: failed(with: error))
             throw error
         }
-        if !handle.hasEnded() { try await ack() }
+        try await call { _ in try await self.handle.endBlock(outcome: .done) }
         return result
     }
+}
+
+func failed(with error: any Error) -> JobOutcome {
+    .failed(reason: shortened("\(type(of: error)): \(error)"))
+}
+
+/// Still more than the store keeps of an error.
+private func shortened(_ error: String) -> String {
+    String(decoding: error.utf8.prefix(2000), as: UTF8.self)
 }

@@ -15,6 +15,24 @@ public struct Queue: Sendable {
         try await client.enqueue(name, value, delay: delay, timeout: timeout)
     }
 
+    /// Adds up to 5,000 jobs atomically and in order, and returns their ids.
+    @discardableResult
+    public func putMany(
+        _ values: some Sequence<some DataConvertible>, delay: Duration = .zero, timeout: Duration? = nil
+    ) async throws -> [String] {
+        try await client.enqueueMany(name, values.map { $0.data }, delay: delay, timeout: timeout)
+    }
+
+    /// Adds a job, unless the queue got one with the same `key` within that job's `window`. Returns the id of either,
+    /// so the call can be repeated after a timeout.
+    @discardableResult
+    public func putOnce(
+        _ value: some DataConvertible, key: some DataConvertible, window: Duration = .seconds(600),
+        delay: Duration = .zero, timeout: Duration? = nil
+    ) async throws -> String {
+        try await client.enqueueOnce(name, value, key: key, window: window, delay: delay, timeout: timeout)
+    }
+
     /// Suspends until it has claimed the first ready job. Returns `nil` after `wait`; by default it waits indefinitely.
     ///
     /// `ttl` is how long the claim outlives a consumer that has failed, and at least 100 ms. A job that was claimed
@@ -23,12 +41,23 @@ public struct Queue: Sendable {
     public func claim(
         wait: Duration? = nil, ttl: Duration = .seconds(30), maxAttempts: Int = 5, manualRenewal: Bool = false
     ) async throws -> Job? {
+        try await claim(wait: wait, ttl: ttl, maxAttempts: maxAttempts, manualRenewal: manualRenewal, backoff: .zero)
+    }
+
+    /// The same with a delay for jobs that fail. It starts at `backoff` and doubles with each attempt up to
+    /// `maxBackoff`, by default 10 minutes. Jitter takes off up to half.
+    public func claim(
+        wait: Duration? = nil, ttl: Duration = .seconds(30), maxAttempts: Int = 5, manualRenewal: Bool = false,
+        backoff: Duration, maxBackoff: Duration? = nil
+    ) async throws -> Job? {
         try carry(name)
-        let job = try await call {
-            try await client.handle.claim(
-                queue: name, waitMs: wait?.milliseconds, ttlMs: ttl.milliseconds, maxAttempts: Int64(maxAttempts),
-                manualRenewal: manualRenewal, cancel: $0)
-        }
+        let settings = ClaimSettings(
+            waitMs: wait?.milliseconds, ttlMs: ttl.milliseconds, maxAttempts: Int64(maxAttempts),
+            manualRenewal: manualRenewal, backoffMs: backoff.milliseconds, maxBackoffMs: maxBackoff?.milliseconds,
+            consumer: nil)
+        let job = try await call { try await client.handle.claim(queue: name, settings: settings, cancel: $0) }
+        // Dropping the handle releases a job that has arrived together with the cancellation.
+        try failIfCancelled()
         return job.map { Job($0, client) }
     }
 
@@ -46,6 +75,12 @@ public struct Queue: Sendable {
     @discardableResult
     public func requeue(_ id: String, timeout: Duration? = nil) async throws -> Bool {
         try await client.requeueJob(name, id: id, timeout: timeout)
+    }
+
+    /// Requeues all dead jobs, oldest first, and returns their number. It is not atomic.
+    @discardableResult
+    public func requeueAll(timeout: Duration? = nil) async throws -> Int {
+        try await client.requeueDeadJobs(name, timeout: timeout)
     }
 
     /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.

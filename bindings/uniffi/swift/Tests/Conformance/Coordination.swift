@@ -37,12 +37,17 @@ extension Client {
             let (name, jobs) = (try with.need("handle", with.text("handle")), queue(try with.required("queue")))
             let (wait, ttl) = (try with.time("wait_ms"), try with.time("ttl_ms") ?? .seconds(30))
             let (most, manual) = (try with.int("max_attempts") ?? 5, try with.bool("manual_renewal") ?? false)
+            let (backoff, longest) = (try with.time("backoff_ms") ?? .zero, try with.time("max_backoff_ms"))
             return {
-                let job = try await jobs.claim(wait: wait, ttl: ttl, maxAttempts: most, manualRenewal: manual)
+                let job = try await jobs.claim(
+                    wait: wait, ttl: ttl, maxAttempts: most, manualRenewal: manual, backoff: backoff,
+                    maxBackoff: longest)
                 guard let job else { return .nothing }
                 handles.keep(job, as: name)
-                return .result((id: job.id, value: job.value, attempts: job.attempts))
+                return .result((id: job.id, value: job.value, attempts: job.attempts, queue: job.queue))
             }
+        case "work":
+            return try working(&with)
         case "leader":
             let name = try with.required("name")
             return { .result(try await self.leader(name)?.value as Any) }

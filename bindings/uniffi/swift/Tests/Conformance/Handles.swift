@@ -59,7 +59,10 @@ final class Handles: @unchecked Sendable {
 
     /// The call of a script on a handle; `nil` for other operations.
     func call(_ verb: String, _ with: inout Arguments) throws -> Call? {
-        let verbs = ["revoke", "release", "ack", "retry", "renew", "is_lost", "wait_lost", "events", "unwatch"]
+        let verbs = [
+            "revoke", "release", "ack", "retry", "release_job", "fail_job", "renew", "is_lost", "wait_lost", "events",
+            "unwatch",
+        ]
         guard verbs.contains(verb) else { return nil }
         let name = try with.need("handle", with.text("handle"))
         switch (verb, try find(name, (any Sendable).self)) {
@@ -79,6 +82,10 @@ final class Handles: @unchecked Sendable {
         case ("is_lost", let job as Job): return { .result(job.isLost) }
         case ("wait_lost", let job as Job): return waiting { try await job.awaitLoss() }
         case ("ack", let job as Job): return waiting { try await job.ack() }
+        case ("release_job", let job as Job): return waiting { try await job.release() }
+        case ("fail_job", let job as Job):
+            let error = try with.need("error", with.text("error"))
+            return waiting { try await job.fail(error) }
         case ("retry", let job as Job):
             let delay = try with.time("delay_ms") ?? .zero
             return waiting { try await job.retry(delay: delay) }

@@ -4,6 +4,7 @@ import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.ClientOptions
 import io.distkv.ffi.ScanOptions
 import io.distkv.ffi.TuningChange
+import kotlinx.coroutines.Job
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
 import kotlin.experimental.ExperimentalTypeInference
@@ -295,6 +296,23 @@ public class Client internal constructor(
     /** The same for text. */
     public fun queue(name: String): Queue = queue(name.utf8())
 
+    /** Like [Queue.work] for 1 to 64 queues, with a handler for each name. They take turns and share the [concurrency]. */
+    public suspend fun work(
+        handlers: Map<String, suspend (ClaimedJob) -> Unit>,
+        concurrency: Int? = null,
+        ttl: Duration? = null,
+        maxAttempts: Int? = null,
+        backoff: Duration? = null,
+        maxBackoff: Duration? = null,
+        timeLimit: Duration? = null,
+        stopTimeout: Duration? = null,
+        stop: Job? = null,
+    ) {
+        val settings = workerSettings(concurrency, ttl, maxAttempts, backoff, maxBackoff, timeLimit, stopTimeout)
+        val byQueue = handlers.toMap()
+        runWorker(byQueue.keys.map { it.utf8() }, settings, stop) { byQueue.getValue(it.queue.decodeToString())(it) }
+    }
+
     // BEGIN GENERATED: kotlin_client
 
     /**
@@ -375,6 +393,28 @@ public class Client internal constructor(
         deletePrefixKeepingLocks(prefix.utf8(), allowAll, timeout)
 
     /**
+     * Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It
+     * is not atomic. The timeout applies to each page.
+     *
+     * An empty prefix fails with [DistkvException.InvalidArgument] unless `allowAll` is set.
+     */
+    public suspend fun deletePrefixKeepingLocksAndJobs(
+        prefix: ByteArray,
+        allowAll: Boolean = false,
+        timeout: Duration? = null,
+    ): Long = unlessCancelled {
+        handle.deletePrefixKeepingLocksAndJobs(prefix, allowAll, changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun deletePrefixKeepingLocksAndJobs(
+        prefix: String,
+        allowAll: Boolean = false,
+        timeout: Duration? = null,
+    ): Long =
+        deletePrefixKeepingLocksAndJobs(prefix.utf8(), allowAll, timeout)
+
+    /**
      * Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
      * byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or
      * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds.
@@ -419,6 +459,66 @@ public class Client internal constructor(
         enqueue(queue.utf8(), value.utf8(), delay, timeout)
 
     /**
+     * Adds jobs to a queue atomically and in order, and returns their ids.
+     *
+     * [DistkvException.TooLarge] above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does.
+     */
+    public suspend fun enqueueMany(
+        queue: ByteArray,
+        values: Iterable<ByteArray>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): List<String> = unlessCancelled {
+        handle.enqueueMany(queue, values.toList(), delay.milliseconds(), changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun enqueueMany(
+        queue: String,
+        values: Iterable<String>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): List<String> =
+        enqueueMany(queue.utf8(), values.map(String::utf8), delay, timeout)
+
+    /**
+     * Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
+     * either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
+     * when it is done.
+     *
+     * [DistkvException.InvalidArgument] for a key that is empty or above 1,024 bytes; otherwise it fails as
+     * `enqueue()` does.
+     */
+    public suspend fun enqueueOnce(
+        queue: ByteArray,
+        value: ByteArray,
+        key: ByteArray,
+        window: Duration = 600.seconds,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = unlessCancelled {
+        handle.enqueueOnce(queue, value, key, window.milliseconds(), delay.milliseconds(), changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun enqueueOnce(
+        queue: String,
+        value: String,
+        key: String,
+        window: Duration = 600.seconds,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String =
+        enqueueOnce(queue.utf8(), value.utf8(), key.utf8(), window, delay, timeout)
+
+    /**
+     * Lists the queues that have jobs, sorted by name. The timeout applies to each request.
+     */
+    public suspend fun queues(timeout: Duration? = null): List<QueueInfo> = awaited {
+        handle.queues(changing(timeout))
+    }
+
+    /**
      * Counts the jobs of a queue, at a cost that does not depend on their number.
      */
     public suspend fun queueStats(queue: ByteArray, timeout: Duration? = null): QueueStats = awaited {
@@ -434,7 +534,7 @@ public class Client internal constructor(
      * limit above 1,000.
      */
     public suspend fun deadJobs(queue: ByteArray, limit: Int = 100, timeout: Duration? = null): List<DeadJob> = awaited {
-        handle.deadJobs(queue, limit.toLong(), changing(timeout))
+        handle.deadJobs(queue, limit.toLong(), changing(timeout)).map { DeadJob(it) }
     }
 
     /** The same for text. */
@@ -452,6 +552,17 @@ public class Client internal constructor(
     /** The same for text. */
     public suspend fun requeueJob(queue: String, id: String, timeout: Duration? = null): Boolean =
         requeueJob(queue.utf8(), id, timeout)
+
+    /**
+     * Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+     */
+    public suspend fun requeueDeadJobs(queue: ByteArray, timeout: Duration? = null): Long = unlessCancelled {
+        handle.requeueDeadJobs(queue, changing(timeout))
+    }
+
+    /** The same for text. */
+    public suspend fun requeueDeadJobs(queue: String, timeout: Duration? = null): Long =
+        requeueDeadJobs(queue.utf8(), timeout)
 
     /**
      * Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.

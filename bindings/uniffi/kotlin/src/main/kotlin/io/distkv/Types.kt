@@ -304,11 +304,22 @@ public typealias Colocation = io.distkv.ffi.Colocation
 public typealias QueueStats = io.distkv.ffi.QueueStats
 
 /**
+ * A queue that has jobs.
+ *
+ * - `name: ByteArray`: Its name.
+ * - `stats: QueueStats`: Its jobs.
+ */
+public typealias QueueInfo = io.distkv.ffi.QueueInfo
+
+/**
  * A job in the dead-letter list.
  *
  * - `id: String`: Its id.
  * - `value: ByteArray`: Its value.
  * - `attempts: Long`: How many times it was claimed.
+ * - `error: String`: The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was
+ * reported, as when its consumer crashed.
+ * - `diedAtMs: Long`: When it went to the list, in milliseconds since 1970; 0 if the nodes are too old to say.
  */
 public typealias DeadJob = io.distkv.ffi.DeadJob
 // END GENERATED

@@ -105,6 +105,27 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     /** The same for text. */
     public fun queue(name: String): DistkvQueue = queue(name.utf8())
 
+    /** Like [DistkvQueue.startWorker] for 1 to 64 queues, with a handler for each name. They share the concurrency. */
+    @JvmOverloads
+    public fun startWorker(handlers: Map<String, DistkvJobHandler>, options: WorkerOptions = WorkerOptions()): DistkvWorker =
+        client.startWorker(handlers, options)
+
+    /** Like [startWorker], but blocks until the JVM shuts down. An interrupt is [DistkvWorker.stopNow]. */
+    @JvmOverloads
+    public fun work(handlers: Map<String, DistkvJobHandler>, options: WorkerOptions = WorkerOptions()): Unit = blocking {
+        startWorker(handlers, options).awaitOrStop()
+    }
+
+    /** [work] as a future. */
+    @JvmOverloads
+    public fun workAsync(
+        handlers: Map<String, DistkvJobHandler>,
+        options: WorkerOptions = WorkerOptions(),
+    ): CompletableFuture<Void?> = future {
+        startWorker(handlers, options).awaitOrStop()
+        null
+    }
+
     /** Closes the client, and its node if [open] started that. It is idempotent and ignores interrupts. */
     override fun close(): Unit = client.close()
 
@@ -1227,6 +1248,49 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     }
 
     /**
+     * Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It
+     * is not atomic. The timeout applies to each page.
+     *
+     * An empty prefix fails with [DistkvException.InvalidArgument] unless `allowAll` is set.
+     */
+    @JvmOverloads
+    public fun deletePrefixKeepingLocksAndJobs(prefix: ByteArray, allowAll: Boolean = false, timeout: Duration? = null): Long =
+        blocking {
+            client.deletePrefixKeepingLocksAndJobs(prefix = prefix, allowAll = allowAll, timeout = timeout?.toKotlinDuration())
+        }
+
+    /** [deletePrefixKeepingLocksAndJobs] as a future. */
+    @JvmOverloads
+    public fun deletePrefixKeepingLocksAndJobsAsync(
+        prefix: ByteArray,
+        allowAll: Boolean = false,
+        timeout: Duration? = null,
+    ): CompletableFuture<Long> = future {
+        client.deletePrefixKeepingLocksAndJobs(prefix = prefix, allowAll = allowAll, timeout = timeout?.toKotlinDuration())
+    }
+
+    /** The same for text. */
+    @JvmOverloads
+    public fun deletePrefixKeepingLocksAndJobs(prefix: String, allowAll: Boolean = false, timeout: Duration? = null): Long =
+        blocking {
+            client.deletePrefixKeepingLocksAndJobs(
+                prefix = prefix.utf8(),
+                allowAll = allowAll,
+                timeout = timeout?.toKotlinDuration(),
+            )
+        }
+
+    /** [deletePrefixKeepingLocksAndJobs] as a future. */
+    @JvmOverloads
+    public fun deletePrefixKeepingLocksAndJobsAsync(
+        prefix: String,
+        allowAll: Boolean = false,
+        timeout: Duration? = null,
+    ): CompletableFuture<Long> = future {
+        client.deletePrefixKeepingLocksAndJobs(prefix = prefix.utf8(), allowAll = allowAll, timeout = timeout?.toKotlinDuration())
+    }
+
+    /**
      * Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
      * byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or
      * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds.
@@ -1352,6 +1416,253 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
         )
     }
 
+    /**
+     * Adds jobs to a queue atomically and in order, and returns their ids.
+     *
+     * [DistkvException.TooLarge] above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does.
+     */
+    @JvmOverloads
+    public fun enqueueMany(
+        queue: ByteArray,
+        values: Iterable<ByteArray>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): List<String> = blocking {
+        client.enqueueMany(
+            queue = queue,
+            values = values,
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [enqueueMany] as a future. */
+    @JvmOverloads
+    public fun enqueueManyAsync(
+        queue: ByteArray,
+        values: Iterable<ByteArray>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<List<String>> = future {
+        client.enqueueMany(
+            queue = queue,
+            values = values,
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** The same for text. */
+    @JvmOverloads
+    public fun enqueueMany(
+        queue: String,
+        values: Iterable<ByteArray>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): List<String> = blocking {
+        client.enqueueMany(
+            queue = queue.utf8(),
+            values = values,
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [enqueueMany] as a future. */
+    @JvmOverloads
+    public fun enqueueManyAsync(
+        queue: String,
+        values: Iterable<ByteArray>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<List<String>> = future {
+        client.enqueueMany(
+            queue = queue.utf8(),
+            values = values,
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /**
+     * Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
+     * either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
+     * when it is done.
+     *
+     * [DistkvException.InvalidArgument] for a key that is empty or above 1,024 bytes; otherwise it fails as
+     * `enqueue()` does.
+     */
+    @JvmOverloads
+    public fun enqueueOnce(
+        queue: ByteArray,
+        value: ByteArray,
+        key: ByteArray,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = blocking {
+        client.enqueueOnce(
+            queue = queue,
+            value = value,
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [enqueueOnce] as a future. */
+    @JvmOverloads
+    public fun enqueueOnceAsync(
+        queue: ByteArray,
+        value: ByteArray,
+        key: ByteArray,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<String> = future {
+        client.enqueueOnce(
+            queue = queue,
+            value = value,
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** The same for text. */
+    @JvmOverloads
+    public fun enqueueOnce(
+        queue: String,
+        value: ByteArray,
+        key: ByteArray,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = blocking {
+        client.enqueueOnce(
+            queue = queue.utf8(),
+            value = value,
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [enqueueOnce] as a future. */
+    @JvmOverloads
+    public fun enqueueOnceAsync(
+        queue: String,
+        value: ByteArray,
+        key: ByteArray,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<String> = future {
+        client.enqueueOnce(
+            queue = queue.utf8(),
+            value = value,
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** The same for text. */
+    @JvmOverloads
+    public fun enqueueOnce(
+        queue: String,
+        value: String,
+        key: ByteArray,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = blocking {
+        client.enqueueOnce(
+            queue = queue.utf8(),
+            value = value.utf8(),
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [enqueueOnce] as a future. */
+    @JvmOverloads
+    public fun enqueueOnceAsync(
+        queue: String,
+        value: String,
+        key: ByteArray,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<String> = future {
+        client.enqueueOnce(
+            queue = queue.utf8(),
+            value = value.utf8(),
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** The same for text. */
+    @JvmOverloads
+    public fun enqueueOnce(
+        queue: String,
+        value: String,
+        key: String,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = blocking {
+        client.enqueueOnce(
+            queue = queue.utf8(),
+            value = value.utf8(),
+            key = key.utf8(),
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [enqueueOnce] as a future. */
+    @JvmOverloads
+    public fun enqueueOnceAsync(
+        queue: String,
+        value: String,
+        key: String,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<String> = future {
+        client.enqueueOnce(
+            queue = queue.utf8(),
+            value = value.utf8(),
+            key = key.utf8(),
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** Lists the queues that have jobs, sorted by name. The timeout applies to each request. */
+    @JvmOverloads
+    public fun queues(timeout: Duration? = null): List<io.distkv.QueueInfo> = blocking {
+        client.queues(timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [queues] as a future. */
+    @JvmOverloads
+    public fun queuesAsync(timeout: Duration? = null): CompletableFuture<List<io.distkv.QueueInfo>> = future {
+        client.queues(timeout = timeout?.toKotlinDuration())
+    }
+
     /** Counts the jobs of a queue, at a cost that does not depend on their number. */
     @JvmOverloads
     public fun queueStats(queue: ByteArray, timeout: Duration? = null): io.distkv.QueueStats = blocking {
@@ -1436,6 +1747,30 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
     @JvmOverloads
     public fun requeueJobAsync(queue: String, id: String, timeout: Duration? = null): CompletableFuture<Boolean> = future {
         client.requeueJob(queue = queue.utf8(), id = id, timeout = timeout?.toKotlinDuration())
+    }
+
+    /** Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic. */
+    @JvmOverloads
+    public fun requeueDeadJobs(queue: ByteArray, timeout: Duration? = null): Long = blocking {
+        client.requeueDeadJobs(queue = queue, timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [requeueDeadJobs] as a future. */
+    @JvmOverloads
+    public fun requeueDeadJobsAsync(queue: ByteArray, timeout: Duration? = null): CompletableFuture<Long> = future {
+        client.requeueDeadJobs(queue = queue, timeout = timeout?.toKotlinDuration())
+    }
+
+    /** The same for text. */
+    @JvmOverloads
+    public fun requeueDeadJobs(queue: String, timeout: Duration? = null): Long = blocking {
+        client.requeueDeadJobs(queue = queue.utf8(), timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [requeueDeadJobs] as a future. */
+    @JvmOverloads
+    public fun requeueDeadJobsAsync(queue: String, timeout: Duration? = null): CompletableFuture<Long> = future {
+        client.requeueDeadJobs(queue = queue.utf8(), timeout = timeout?.toKotlinDuration())
     }
 
     /** Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed. */

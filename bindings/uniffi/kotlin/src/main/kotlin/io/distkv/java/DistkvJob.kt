@@ -1,6 +1,7 @@
 package io.distkv.java
 
 import io.distkv.ClaimedJob
+import io.distkv.ffi.JobOutcome
 import java.time.Duration
 import java.util.concurrent.CompletableFuture
 import kotlin.time.toKotlinDuration
@@ -8,6 +9,9 @@ import kotlin.time.toKotlinDuration
 /** A claimed job. It is thread-safe, and the claim is renewed in the background by default. */
 public class DistkvJob internal constructor(@get:JvmSynthetic internal val job: ClaimedJob) : AutoCloseable {
     private val pending = PendingCalls()
+
+    /** The name of the job's queue. */
+    public val queue: ByteArray get() = job.queue
 
     /** The job's id, which is the same in every attempt. */
     public val id: String get() = job.id
@@ -21,11 +25,14 @@ public class DistkvJob internal constructor(@get:JvmSynthetic internal val job: 
     /** Whether the claim may have ended. */
     public val isLost: Boolean get() = job.isLost
 
-    /** Calls [retry], unless the job was already acknowledged or retried. */
-    override fun close() {
-        uninterruptibly { pending.join() }
-        if (!job.handle.hasEnded()) retry()
+    /** Stops the renewal and calls [fail], unless the job has ended. While the JVM shuts down, it calls [release] instead. */
+    override fun close(): Unit = uninterruptibly {
+        pending.join()
+        job.endBlock(JobOutcome.Failed("the job was closed without an acknowledgement"))
     }
+
+    @JvmSynthetic
+    internal suspend fun joinPendingCalls(): Unit = pending.join()
 
     override fun toString(): String = job.toString()
 
@@ -74,6 +81,28 @@ public class DistkvJob internal constructor(@get:JvmSynthetic internal val job: 
     @JvmOverloads
     public fun retryAsync(delay: Duration = Duration.ZERO): CompletableFuture<Void?> = pending.start {
         job.retry(delay = delay.toKotlinDuration())
+        null
+    }
+
+    /** Like [retry], after the claim's backoff. The dead-letter list keeps the last [error]. */
+    public fun fail(error: String): Unit = uninterruptibly {
+        job.fail(error = error)
+    }
+
+    /** [fail] as a future. */
+    public fun failAsync(error: String): CompletableFuture<Void?> = pending.start {
+        job.fail(error = error)
+        null
+    }
+
+    /** Returns the job to its queue without using up an attempt. Like [ack]. */
+    public fun release(): Unit = uninterruptibly {
+        job.release()
+    }
+
+    /** [release] as a future. */
+    public fun releaseAsync(): CompletableFuture<Void?> = pending.start {
+        job.release()
         null
     }
     // END GENERATED

@@ -10,6 +10,24 @@ import kotlin.time.toKotlinDuration
 
 /** A job queue. It is thread-safe, and delivers each job at least once, to one consumer at a time. */
 public class DistkvQueue internal constructor(private val queue: Queue) {
+    /** Starts a worker that runs [handler] for each job on its own threads. [Queue.work] describes the options. */
+    @JvmOverloads
+    public fun startWorker(handler: DistkvJobHandler, options: WorkerOptions = WorkerOptions()): DistkvWorker =
+        DistkvWorker(queue.client, listOf(queue.name), handler, options)
+
+    /** Like [startWorker], but blocks until the JVM shuts down. An interrupt is [DistkvWorker.stopNow]. */
+    @JvmOverloads
+    public fun work(handler: DistkvJobHandler, options: WorkerOptions = WorkerOptions()): Unit = blocking {
+        startWorker(handler, options).awaitOrStop()
+    }
+
+    /** [work] as a future. */
+    @JvmOverloads
+    public fun workAsync(handler: DistkvJobHandler, options: WorkerOptions = WorkerOptions()): CompletableFuture<Void?> = future {
+        startWorker(handler, options).awaitOrStop()
+        null
+    }
+
     override fun toString(): String = queue.toString()
 
     // BEGIN GENERATED: java_queue
@@ -40,6 +58,115 @@ public class DistkvQueue internal constructor(private val queue: Queue) {
             queue.put(value = value.utf8(), delay = delay.toKotlinDuration(), timeout = timeout?.toKotlinDuration())
         }
 
+    /** Adds jobs atomically and in order, and returns their ids. */
+    @JvmOverloads
+    public fun putMany(values: Collection<String>, delay: Duration = Duration.ZERO, timeout: Duration? = null): List<String> =
+        blocking {
+            queue.putMany(values = values, delay = delay.toKotlinDuration(), timeout = timeout?.toKotlinDuration())
+        }
+
+    /** [putMany] as a future. */
+    @JvmOverloads
+    public fun putManyAsync(
+        values: Collection<String>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<List<String>> = future {
+        queue.putMany(values = values, delay = delay.toKotlinDuration(), timeout = timeout?.toKotlinDuration())
+    }
+
+    /** Adds jobs atomically and in order, and returns their ids. */
+    @JvmOverloads
+    public fun putMany(values: Iterable<ByteArray>, delay: Duration = Duration.ZERO, timeout: Duration? = null): List<String> =
+        blocking {
+            queue.putMany(values = values, delay = delay.toKotlinDuration(), timeout = timeout?.toKotlinDuration())
+        }
+
+    /** [putMany] as a future. */
+    @JvmOverloads
+    public fun putManyAsync(
+        values: Iterable<ByteArray>,
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<List<String>> = future {
+        queue.putMany(values = values, delay = delay.toKotlinDuration(), timeout = timeout?.toKotlinDuration())
+    }
+
+    /**
+     * Adds a job, unless the queue got one with the same [key] within that job's [window]. Returns the id of
+     * either.
+     */
+    @JvmOverloads
+    public fun putOnce(
+        value: ByteArray,
+        key: String,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = blocking {
+        queue.putOnce(
+            value = value,
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [putOnce] as a future. */
+    @JvmOverloads
+    public fun putOnceAsync(
+        value: ByteArray,
+        key: String,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<String> = future {
+        queue.putOnce(
+            value = value,
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** The same for text. */
+    @JvmOverloads
+    public fun putOnce(
+        value: String,
+        key: String,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): String = blocking {
+        queue.putOnce(
+            value = value.utf8(),
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
+    /** [putOnce] as a future. */
+    @JvmOverloads
+    public fun putOnceAsync(
+        value: String,
+        key: String,
+        window: Duration = Duration.ofMinutes(10),
+        delay: Duration = Duration.ZERO,
+        timeout: Duration? = null,
+    ): CompletableFuture<String> = future {
+        queue.putOnce(
+            value = value.utf8(),
+            key = key,
+            window = window.toKotlinDuration(),
+            delay = delay.toKotlinDuration(),
+            timeout = timeout?.toKotlinDuration(),
+        )
+    }
+
     /** Waits for a job and claims it. Returns `null` after `maxWait`, if that is set. */
     @JvmOverloads
     public fun claim(options: ClaimOptions = ClaimOptions()): DistkvJob? = blocking {
@@ -48,6 +175,8 @@ public class DistkvQueue internal constructor(private val queue: Queue) {
             ttl = options.values.ttl,
             maxAttempts = options.values.maxAttempts,
             manualRenewal = options.values.manualRenewal,
+            backoff = options.values.backoff,
+            maxBackoff = options.values.maxBackoff,
         )?.let(::DistkvJob)
     }
 
@@ -59,6 +188,8 @@ public class DistkvQueue internal constructor(private val queue: Queue) {
             ttl = options.values.ttl,
             maxAttempts = options.values.maxAttempts,
             manualRenewal = options.values.manualRenewal,
+            backoff = options.values.backoff,
+            maxBackoff = options.values.maxBackoff,
         )?.let(::DistkvJob)
     }
 
@@ -96,6 +227,18 @@ public class DistkvQueue internal constructor(private val queue: Queue) {
     @JvmOverloads
     public fun requeueAsync(id: String, timeout: Duration? = null): CompletableFuture<Boolean> = future {
         queue.requeue(id = id, timeout = timeout?.toKotlinDuration())
+    }
+
+    /** Moves all dead jobs to the queue, and returns their number. */
+    @JvmOverloads
+    public fun requeueAll(timeout: Duration? = null): Long = blocking {
+        queue.requeueAll(timeout = timeout?.toKotlinDuration())
+    }
+
+    /** [requeueAll] as a future. */
+    @JvmOverloads
+    public fun requeueAllAsync(timeout: Duration? = null): CompletableFuture<Long> = future {
+        queue.requeueAll(timeout = timeout?.toKotlinDuration())
     }
 
     /** Deletes a job in any state. Returns whether it existed. */

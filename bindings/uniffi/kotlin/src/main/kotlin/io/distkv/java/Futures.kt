@@ -1,6 +1,7 @@
 // Runs suspending calls as CompletableFutures.
 package io.distkv.java
 
+import io.distkv.ffi.JobOutcome
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
 import kotlinx.coroutines.Dispatchers
@@ -45,7 +46,10 @@ internal fun <T> CompletableFuture<T>.completeFrom(onUnclaimed: (T) -> Unit = {}
 }
 
 private fun closeUnclaimed(resource: AutoCloseable?) {
-    runCatching { resource?.close() }.onFailure {
+    runCatching {
+        // The application has not received the job, so the attempt must not count.
+        if (resource is DistkvJob) uninterruptibly { resource.job.endBlock(JobOutcome.Released) } else resource?.close()
+    }.onFailure {
         System.getLogger("distkv").log(System.Logger.Level.WARNING, "cannot close the result of a cancelled call", it)
     }
 }

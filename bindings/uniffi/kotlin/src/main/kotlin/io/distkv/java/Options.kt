@@ -70,11 +70,17 @@ public class ClaimOptions private constructor(@get:JvmSynthetic internal val val
 
     public fun manualRenewal(value: Boolean): ClaimOptions = ClaimOptions(values.copy(manualRenewal = value))
 
+    public fun backoff(value: JavaDuration): ClaimOptions = ClaimOptions(values.copy(backoff = value.toKotlinDuration()))
+
+    public fun maxBackoff(value: JavaDuration): ClaimOptions = ClaimOptions(values.copy(maxBackoff = value.toKotlinDuration()))
+
     internal data class Values(
         val wait: Duration? = null,
         val ttl: Duration = DEFAULT_CLAIM_TTL,
         val maxAttempts: Int = DEFAULT_MAX_ATTEMPTS,
         val manualRenewal: Boolean = false,
+        val backoff: Duration = Duration.ZERO,
+        val maxBackoff: Duration? = null,
     )
 }
 
@@ -458,6 +464,37 @@ public class WatchOptions private constructor(@get:JvmSynthetic internal val val
         val markSynced: Boolean = false,
         val cursor: String? = null,
         val timeout: Duration? = null,
+    )
+}
+
+/** Immutable options of `startWorker` and `work`. Each method returns a changed copy. */
+public class WorkerOptions private constructor(@get:JvmSynthetic internal val values: Values) {
+    /** The defaults. */
+    public constructor() : this(Values())
+
+    public fun concurrency(value: Int): WorkerOptions = WorkerOptions(values.copy(concurrency = value))
+
+    public fun ttl(value: JavaDuration): WorkerOptions = WorkerOptions(values.copy(ttl = value.toKotlinDuration()))
+
+    public fun maxAttempts(value: Int): WorkerOptions = WorkerOptions(values.copy(maxAttempts = value))
+
+    public fun backoff(value: JavaDuration): WorkerOptions = WorkerOptions(values.copy(backoff = value.toKotlinDuration()))
+
+    public fun maxBackoff(value: JavaDuration): WorkerOptions = WorkerOptions(values.copy(maxBackoff = value.toKotlinDuration()))
+
+    public fun timeLimit(value: JavaDuration): WorkerOptions = WorkerOptions(values.copy(timeLimit = value.toKotlinDuration()))
+
+    public fun stopTimeout(value: JavaDuration): WorkerOptions =
+        WorkerOptions(values.copy(stopTimeout = value.toKotlinDuration()))
+
+    internal data class Values(
+        val concurrency: Int? = null,
+        val ttl: Duration? = null,
+        val maxAttempts: Int? = null,
+        val backoff: Duration? = null,
+        val maxBackoff: Duration? = null,
+        val timeLimit: Duration? = null,
+        val stopTimeout: Duration? = null,
     )
 }
 

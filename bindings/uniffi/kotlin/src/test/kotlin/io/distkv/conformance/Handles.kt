@@ -46,6 +46,10 @@ class Handles : AutoCloseable {
 
         "revoke", "release", "ack", "retry", "renew", "is_lost" -> begin(find(arguments["handle"]), verb, arguments - "handle")
 
+        "release_job", "fail_job" -> begin(find<ClaimedJob>(arguments["handle"]), verb.removeSuffix("_job"), arguments - "handle")
+
+        "work" -> work(client, arguments)
+
         "wait_lost" -> inTime { begin(find(arguments["handle"]), "await_loss", arguments - "handle") }
 
         "unwatch" -> begin(find<Watch>(arguments["handle"]), "close", arguments - "handle")
