@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast, overload
 
 from ._aio_scan import Scan
 from ._errors import ConflictError
-from ._native import to_bytes
+from ._map import clear_prefix
+from ._native import to_bytes, warn_of_deleting
 from ._update import MISSING
 
 if TYPE_CHECKING:
@@ -47,6 +48,7 @@ class MappingMethods:
                 await self._client.delete(name, if_revision=entry.revision)
             except ConflictError:
                 continue
+            warn_of_deleting(name)
             return entry.value
         if default is MISSING:
             raise KeyError(key)
@@ -73,12 +75,10 @@ class MappingMethods:
             return initial
         return cast(bytes, value)
 
-    async def clear(self, *, keep_locks: bool = False) -> None:
+    async def clear(self, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
         """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
 
         keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
+        keep_jobs: leave those and the jobs of queues, which are otherwise deleted with a warning.
         """
-        if not isinstance(keep_locks, bool):
-            raise TypeError(f"keep_locks must be bool, not `{type(keep_locks).__name__}`")
-        delete = self._client.delete_prefix_keeping_locks if keep_locks else self._client.delete_prefix
-        await delete(b"", allow_all=True)
+        await clear_prefix(self._client, b"", keep_locks, keep_jobs)

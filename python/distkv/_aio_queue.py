@@ -2,17 +2,32 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Self, Unpack
 
+from . import _native
 from ._aio_coordination import Renewed
+from ._attempts import claimed, consumer_id
 from ._errors import Error, ForkedError
 from ._native import to_bytes
 from ._reports import DeadJob, QueueStats
 from ._types import Duration
+from ._worker import Stop, WorkerOptions
 
 if TYPE_CHECKING:
     from ._native import _Bytes
     from .aio import Client
+
+
+async def receive(claim: asyncio.Future[_native.Job | None]) -> _native.Job | None:
+    """Awaits a claim. A task can be cancelled after the job has arrived, which is then released."""
+    try:
+        return await claim
+    except BaseException:
+        if claim.done() and not claim.cancelled() and claim.exception() is None and (job := claim.result()):
+            job._abandon()
+        raise
 
 
 class Job(Renewed):
@@ -20,20 +35,30 @@ class Job(Renewed):
 
     __module__ = "distkv.aio"
 
+    def _received(self) -> _native.Job:
+        job: _native.Job = self._native
+        job._delivered = True
+        return job
+
+    @property
+    def queue(self) -> bytes:
+        """The name of the job's queue, as bytes."""
+        return self._received().queue
+
     @property
     def id(self) -> str:
         """The job's id, which is the same in every attempt."""
-        return cast(str, self._native.id)
+        return self._received().id
 
     @property
     def value(self) -> bytes:
         """The job's value."""
-        return cast(bytes, self._native.value)
+        return self._received().value
 
     @property
     def attempts(self) -> int:
         """How many times the job has been claimed, including this time."""
-        return cast(int, self._native.attempts)
+        return self._received().attempts
 
     async def ack(self) -> None:
         """Deletes the job, because it is done. ConflictError if the claim has ended."""
@@ -43,14 +68,26 @@ class Job(Renewed):
         """Returns the job to its queue after `delay`, or after its last attempt to the dead-letter list."""
         await self._native.retry(delay)
 
+    async def fail(self, error: str | BaseException) -> None:
+        """As `retry`, with the claim's backoff as the delay. The dead-letter list keeps the last attempt's `error`."""
+        await self._native.fail(error)
+
+    async def release(self) -> None:
+        """Returns the job to the end of its queue, without using up an attempt."""
+        await self._native.release()
+
+    async def __aenter__(self) -> Self:
+        self._received().__enter__()
+        return self
+
     async def __aexit__(self, *exception: object) -> None:
         failed = any(item is not None for item in exception)
         try:
-            await self._native._end(failed)
+            await self._native._end(exception)
         except ForkedError:
             pass
         except Error:
-            # Dropping the job retries it anyway, so the block's own exception matters more.
+            # The job returns to its queue anyway, so the block's own exception matters more.
             if not failed:
                 raise
 
@@ -71,6 +108,35 @@ class Queue:
         """Adds a job that becomes ready after `delay`, and returns its id."""
         return await self._client.enqueue(self.name, value, delay=delay, timeout=timeout)
 
+    async def put_many(
+        self, values: Iterable[_Bytes], *, delay: Duration = 0.0, timeout: Duration | None = None
+    ) -> list[str]:
+        """Adds up to 5,000 jobs or 16 MiB, atomically and in order, and returns their ids."""
+        return await self._client.enqueue_many(self.name, values, delay=delay, timeout=timeout)
+
+    async def put_once(
+        self,
+        value: _Bytes,
+        key: _Bytes,
+        *,
+        window: Duration = 600.0,
+        delay: Duration = 0.0,
+        timeout: Duration | None = None,
+    ) -> str:
+        """Adds a job, unless the queue got one with this `key` within that job's `window`. Returns the id of either,
+        so the call can be repeated after a TimeoutError."""
+        return await self._client.enqueue_once(self.name, value, key, window=window, delay=delay, timeout=timeout)
+
+    async def work(
+        self, handler: Callable[[Job], object], *, stop: Stop | None = None, **options: Unpack[WorkerOptions]
+    ) -> None:
+        """Runs `await handler(job)` in a task for each job until `stop` is set; see `distkv.Queue.work`.
+
+        A handler is cancelled after `time_limit` or `stop_timeout`. Cancelling this call cancels the handlers at once,
+        and releases their jobs.
+        """
+        await self._client.work({self.name: handler}, stop=stop, **options)
+
     async def claim(
         self,
         timeout: Duration | None = None,
@@ -78,10 +144,19 @@ class Queue:
         ttl: Duration = 30.0,
         max_attempts: int = 5,
         manual_renewal: bool = False,
+        backoff: Duration = 0.0,
+        max_backoff: Duration = 600.0,
     ) -> Job | None:
         """Waits for the first ready job and claims it, or returns None after `timeout`; see `distkv.Queue.claim`."""
-        native = await self._client._client._claim(self.name, timeout, ttl, max_attempts, manual_renewal)
-        return None if native is None else Job(native)
+        task = asyncio.current_task()
+        options = (timeout, ttl, max_attempts, manual_renewal, backoff, max_backoff, consumer_id(id(task)))
+        if (native := await receive(self._client._client._claim(self.name, *options))) is None:
+            return None
+        claimed[native] = self._client._sync
+        job = Job(native)
+        # If this call is a task of its own, as in `gather`, its result may never be taken. The job's first use counts.
+        native._delivered = task is None or getattr(task.get_coro(), "cr_code", None) is not Queue.claim.__code__
+        return job
 
     async def stats(self, *, timeout: Duration | None = None) -> QueueStats:
         """Counts the jobs, at a cost that does not depend on their number. `oldest_age` is in seconds."""
@@ -94,6 +169,10 @@ class Queue:
     async def requeue(self, id: str, *, timeout: Duration | None = None) -> bool:
         """Moves a dead job to the end of the queue, and resets its attempt count. Returns whether it was dead."""
         return await self._client.requeue_job(self.name, id, timeout=timeout)
+
+    async def requeue_all(self, *, timeout: Duration | None = None) -> int:
+        """Requeues all dead jobs, oldest first, and returns their number. It is not atomic."""
+        return await self._client.requeue_dead_jobs(self.name, timeout=timeout)
 
     async def delete(self, id: str, *, timeout: Duration | None = None) -> bool:
         """Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed."""

@@ -63,15 +63,13 @@ class _Methods:
         """Atomically sets a key to `default` (the empty value unless given) if it is absent, and returns its value."""
         return Map(self).setdefault(key, default)
 
-    def clear(self: Any, *, keep_locks: bool = False) -> None:
+    def clear(self: Any, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
         """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
 
         keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
+        keep_jobs: leave those and the jobs of queues, which are otherwise deleted with a warning.
         """
-        if not isinstance(keep_locks, bool):
-            raise TypeError(f"keep_locks must be bool, not `{type(keep_locks).__name__}`")
-        delete = self.delete_prefix_keeping_locks if keep_locks else self.delete_prefix
-        delete(b"", allow_all=True)
+        Map(self).clear(keep_locks=keep_locks, keep_jobs=keep_jobs)
 
     def update(
         self: Any, /, key: Any = MISSING, change: Any = MISSING, *, timeout: Duration | None = None, **keywords: _Bytes

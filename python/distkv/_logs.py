@@ -18,7 +18,7 @@ from . import _gevent, _native
 _POLL_SECONDS = 0.1
 _FLUSH_SECONDS = 2.0
 
-# With those of `distkv.usage`, the only records that reach stderr in a program without log handlers.
+# With those of `distkv.usage` and `distkv.queue`, the only records that reach stderr without log handlers.
 _SECURITY_WARNINGS = ("listening beyond loopback without TLS", "allow_plaintext gives full access")
 
 _Record = tuple[logging.Logger, int, str]
@@ -31,7 +31,7 @@ def _debug_enabled() -> bool:
 
 
 def _is_wanted(logger: logging.Logger, level: int, message: str) -> bool:
-    always = logger.name == "distkv.usage" or message.startswith(_SECURITY_WARNINGS)
+    always = logger.name in ("distkv.usage", "distkv.queue") or message.startswith(_SECURITY_WARNINGS)
     return logger.isEnabledFor(level) and (always or logger.hasHandlers())
 
 

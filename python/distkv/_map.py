@@ -6,7 +6,7 @@ from collections.abc import Callable, ItemsView, Iterable, Iterator, KeysView, M
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
 from ._errors import ConflictError, InvalidArgumentError, TooLargeError
-from ._native import Client, to_bytes
+from ._native import Client, to_bytes, warn_of_deleting
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -54,8 +54,9 @@ class Map(MutableMapping[bytes, bytes]):
         self._client.put(self._key(key), value)
 
     def __delitem__(self, key: _Bytes) -> None:
-        if not self._client.delete(self._key(key)):
+        if not self._client.delete(name := self._key(key)):
             raise KeyError(key)
+        warn_of_deleting(name)
 
     def __contains__(self, key: object) -> bool:
         try:
@@ -130,6 +131,7 @@ class Map(MutableMapping[bytes, bytes]):
                 self._client.delete(name, if_revision=entry.revision)
             except ConflictError:
                 continue
+            warn_of_deleting(name)
             return value
         return absent
 
@@ -143,9 +145,20 @@ class Map(MutableMapping[bytes, bytes]):
             if value is not None:
                 return first, value
 
-    def clear(self) -> None:
-        """Deletes all keys with the prefix."""
-        self._client.delete_prefix(self._prefix, allow_all=True)
+    def clear(self, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
+        """Deletes all keys with the prefix. The options are those of `Client.clear`."""
+        clear_prefix(self._client, self._prefix, keep_locks, keep_jobs)
+
+
+def clear_prefix(client: Client, prefix: bytes, keep_locks: bool, keep_jobs: bool) -> Any:
+    """Implements `clear`. For the client inside `distkv.aio`, it returns a future."""
+    for name, keep in ("keep_locks", keep_locks), ("keep_jobs", keep_jobs):
+        if not isinstance(keep, bool):
+            raise TypeError(f"{name} must be bool, not `{type(keep).__name__}`")
+    if keep_jobs:
+        return client.delete_prefix_keeping_locks_and_jobs(prefix, allow_all=True)
+    delete = client.delete_prefix_keeping_locks if keep_locks else client.delete_prefix
+    return delete(prefix, allow_all=True)
 
 
 def _encoded(given: object) -> object:

@@ -35,7 +35,7 @@ from typing import (
 
 import distkv
 
-from . import _native, _update
+from . import _attempts, _native, _update
 from ._aio_backup import BackupMethods as _BackupMethods
 from ._aio_backup import restore, verify_backup
 from ._aio_calls import ForwardedMethods as _ForwardedMethods
@@ -47,6 +47,7 @@ from ._aio_queue import Job, Queue
 from ._aio_scan import Scan
 from ._aio_transaction import Transaction
 from ._aio_transaction import TransactionMethods as _TransactionMethods
+from ._aio_worker import WorkerMethods as _WorkerMethods
 from ._by_key import ByKey
 from ._coordination import NO_FENCE as _NO_FENCE
 from ._entry import Entry
@@ -74,7 +75,9 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMethods, _TransactionMethods):
+class Client(
+    _BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMethods, _TransactionMethods, _WorkerMethods
+):
     """An asynchronous key-value client, created by `connect`, `open` or `Node.client`. The constructor wraps any
     `distkv.Client`, which remains usable. See `distkv.Client` for details of each operation."""
 
@@ -336,7 +339,8 @@ class Client(_BackupMethods, _CoordinationMethods, _ForwardedMethods, _MappingMe
         self._sync.__enter__()
         return self
 
-    async def __aexit__(self, *_exception: object) -> None:
+    async def __aexit__(self, *exception: object) -> None:
+        _attempts.leave_client(self._sync, exception)
         await self.close()
 
     def __repr__(self) -> str:
@@ -457,9 +461,9 @@ class _Opening:
     async def __aenter__(self) -> Client:
         return await self._opened()
 
-    async def __aexit__(self, *_exception: object) -> None:
+    async def __aexit__(self, *exception: object) -> None:
         if self._client is not None:
-            await self._client.close()
+            await self._client.__aexit__(*exception)
 
 
 def connect(endpoints: Location, *, timeout: Duration = 5.0, **settings: Unpack[_ClientSettings]) -> _Opening:

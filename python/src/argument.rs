@@ -2,6 +2,8 @@
 //!
 //! Their `TypeError` names the argument in its message. pyo3 does so only in a note, which `str(error)` omits.
 
+use std::time::Duration;
+
 use kvcore::api::{Error, Kind};
 use pyo3::exceptions::PyTypeError;
 use pyo3::prelude::*;
@@ -69,6 +71,12 @@ pub fn timeout(given: &Bound<'_, PyAny>) -> PyResult<Option<f64>> {
 /// The `timeout` of `connect`, which cannot be None.
 pub fn connect_timeout(given: &Bound<'_, PyAny>) -> PyResult<f64> {
     convert::duration(given).map_err(|error| named(given.py(), "timeout", error))
+}
+
+/// Converts a duration that cannot be None.
+pub fn duration(name: &str, given: &Bound<'_, PyAny>) -> PyResult<Duration> {
+    let seconds = convert::duration(given).map_err(|error| named(given.py(), name, error))?;
+    convert::seconds(given.py(), name, seconds)
 }
 
 pub fn delay(given: &Bound<'_, PyAny>) -> PyResult<f64> {

@@ -14,6 +14,7 @@ use pyo3::sync::PyOnceLock;
 use pyo3::types::PyAny;
 
 use crate::errors::{guard, raise};
+use crate::job::discard;
 use crate::wakeup::{Receiver, Sender};
 
 /// Settles one future.
@@ -142,7 +143,7 @@ impl Cancel {
 }
 
 /// Tells a future what it has come to, unless somebody has.
-fn settle<T: Send>(
+fn settle<T: Send + 'static>(
     future: &Bound<'_, PyAny>,
     result: Result<T>,
     show: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>>,
@@ -150,7 +151,7 @@ fn settle<T: Send>(
     let py = future.py();
     if future.call_method0(intern!(py, "done"))?.is_truthy()? {
         // It may be a node, which must not be closed with the GIL.
-        py.detach(|| drop(result));
+        py.detach(|| discard(result));
         return Ok(());
     }
     match raise(py, result).and_then(|result| show(py, result)) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kvcore::api::{self, CallOptions, Op, ScanOptions};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyBytes};
+use pyo3::types::{PyBool, PyBytes, PyTuple};
 
 use crate::argument;
 use crate::bridge::Bridges;
@@ -15,6 +15,7 @@ use crate::convert;
 use crate::errors::{guard, raise};
 use crate::expiry;
 use crate::handle::{Handle, get};
+use crate::job;
 use crate::misuse;
 use crate::scan::Scan;
 use crate::update::{self, Update};
@@ -328,8 +329,13 @@ impl Client {
     }
 
     #[pyo3(signature = (*_exception))]
-    fn __exit__(&self, py: Python<'_>, _exception: &Bound<'_, PyAny>) -> PyResult<()> {
-        self.close(py)
+    fn __exit__(slf: &Bound<'_, Self>, _exception: &Bound<'_, PyTuple>) -> PyResult<()> {
+        let py = slf.py();
+        let released = guard(py, || match _exception.iter().all(|item| item.is_none()) {
+            true => Ok(()),
+            false => job::attempts(py)?.call_method1("leave_client", (slf, _exception)).map(drop),
+        });
+        released.and(slf.get().close(py))
     }
 
     /// The same client, whose calls are not waited for but come to futures of the event loop that runs.

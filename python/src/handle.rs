@@ -21,6 +21,9 @@ pub trait Resource: Clone + Send + Sync + 'static {
     /// Whether closing or dropping it may stop a node, which takes long enough to hold up other greenlets.
     const STOPS_NODE: bool = false;
 
+    /// Whether interpreter exit closes it before the other kinds.
+    const CLOSES_FIRST: bool = false;
+
     /// Closes it; may block.
     fn close(&self) -> Result<()>;
 
@@ -187,10 +190,15 @@ impl<R: Resource> Drop for Handle<R> {
 
 /// A handle of any kind.
 trait Close: Send + Sync {
+    fn closes_first(&self) -> bool;
     fn close(&self, py: Python<'_>) -> PyResult<()>;
 }
 
 impl<R: Resource> Close for Handle<R> {
+    fn closes_first(&self) -> bool {
+        R::CLOSES_FIRST
+    }
+
     fn close(&self, py: Python<'_>) -> PyResult<()> {
         Handle::close(self, py)
     }
@@ -206,7 +214,9 @@ pub fn close_all(py: Python<'_>) -> PyResult<()> {
     guard(py, || {
         py.detach(kvcore::api::cancel_ephemeral_starts);
         let open = std::mem::take(&mut *OPEN.lock());
-        for handle in open.iter().rev().filter_map(Weak::upgrade) {
+        let mut open = Vec::from_iter(open.iter().rev().filter_map(Weak::upgrade));
+        open.sort_by_key(|handle| !handle.closes_first());
+        for handle in open {
             if let Err(error) = handle.close(py) {
                 error.write_unraisable(py, None);
             }

@@ -1,13 +1,14 @@
 //! `distkv.Job`, and the methods of `distkv.Client` that give queues and jobs. `distkv._queue` has `Queue`.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvcore::api::{self, ClaimOptions, Kind, Op, Result};
-use pyo3::exceptions::PyException;
+use kvcore::api::{self, ClaimOptions, JobOutcome, Kind, Op, Result};
+use pyo3::exceptions::{PyBaseException, PyException};
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyBytes, PyTuple, PyType};
+use pyo3::types::{PyBytes, PyString, PyTuple, PyType};
 
 use crate::client::{Client, object};
 use crate::errors::guard;
@@ -21,17 +22,34 @@ impl Resource for api::Job {
     const LOGS: bool = false;
 
     fn close(&self) -> Result<()> {
-        drop(end(self, true).wait_for(SHUTDOWN_WAIT));
+        if !self.has_ended() {
+            let outcome = Python::try_attach(|py| outcome_at_exit(py).ok()).flatten();
+            drop(self.end_block(outcome.unwrap_or(JobOutcome::Released)).wait_for(SHUTDOWN_WAIT));
+        }
         Ok(())
     }
 }
 
-fn end(job: &api::Job, failed: bool) -> Op<()> {
-    match failed {
-        _ if job.has_ended() => Op::ready(Ok(())),
-        true => job.retry(Duration::ZERO),
-        false => job.ack(),
+/// The module that decides whether an attempt counts.
+pub fn attempts(py: Python<'_>) -> PyResult<Bound<'_, PyModule>> {
+    py.import("distkv._attempts")
+}
+
+/// Converts an error text, or None for an attempt that does not count.
+fn failed_or_released(failure: &Bound<'_, PyAny>) -> PyResult<JobOutcome> {
+    Ok(failure.extract::<Option<String>>()?.map_or(JobOutcome::Released, JobOutcome::Failed))
+}
+
+fn outcome_at_exit(py: Python<'_>) -> PyResult<JobOutcome> {
+    failed_or_released(&attempts(py)?.call_method0("failure_at_exit")?)
+}
+
+/// Drops the result of a cancelled call. If it is a job, that uses up no attempt.
+pub fn discard<T: 'static>(result: Result<T>) {
+    if let Some(Ok(Some(job))) = (&result as &dyn Any).downcast_ref::<Result<Option<api::Job>>>() {
+        job.mark_undelivered();
     }
+    drop(result);
 }
 
 /// Converts the argument `job`.
@@ -47,14 +65,19 @@ pub fn claimed(given: &Bound<'_, PyAny>) -> PyResult<api::Job> {
 
 /// A claimed job; `Queue.claim` returns it. Any thread may use it.
 ///
-/// The claim is renewed in the background, without the GIL. Unless the job was acknowledged or retried already,
-/// its `with` block acknowledges it on success and retries it on an exception. Garbage collection and interpreter
-/// exit retry it too.
+/// The claim is renewed in the background, without the GIL. Unless the job has ended already, its `with` block
+/// acknowledges it on success, releases it on SystemExit or KeyboardInterrupt, and fails it on another exception.
+/// Garbage collection fails it. Interpreter exit releases it, or fails it after an uncaught exception.
 #[pyclass(frozen, module = "distkv", weakref)]
 pub struct Job {
     handle: Arc<Handle<api::Job>>,
     /// Keeps the client open.
     client: Client,
+    /// Whether a thread of a worker runs it. No signal arrives there, so SystemExit is the handler's own failure.
+    on_worker_thread: bool,
+    /// The name of the job's queue, as bytes.
+    #[pyo3(get)]
+    queue: Py<PyBytes>,
     /// The job's id, which is the same in every attempt.
     #[pyo3(get)]
     id: String,
@@ -66,10 +89,67 @@ pub struct Job {
     attempts: u32,
 }
 
+impl Drop for Job {
+    /// SystemExit frees the program's local variables before the exit handlers run.
+    fn drop(&mut self) {
+        let Some(job) = self.core().ok().filter(|job| !job.is_lost()) else { return };
+        Python::try_attach(|py| {
+            let propagating = PyErr::take(py);
+            // If this fails, the attempt counts.
+            drop(guard(py, || {
+                // No Python code runs while the program does, because it would swallow a signal's exception.
+                if py.import("sys")?.call_method0("_getframe").is_err()
+                    && attempts(py)?.call_method0("program_has_ended")?.is_truthy()?
+                {
+                    let outcome = outcome_at_exit(py)?;
+                    py.detach(|| drop(job.end_block(outcome).wait_for(SHUTDOWN_WAIT)));
+                }
+                Ok(())
+            }));
+            if let Some(error) = propagating {
+                error.restore(py);
+            }
+        });
+    }
+}
+
 impl Job {
+    /// A job that the program has yet to receive; see `_delivered`.
     fn new(py: Python<'_>, client: Client, job: api::Job) -> Job {
-        let value = PyBytes::new(py, job.value()).unbind();
-        Job { id: job.id(), value, attempts: job.attempts(), handle: Handle::new(job), client }
+        job.mark_undelivered();
+        Job {
+            on_worker_thread: false,
+            queue: PyBytes::new(py, job.queue()).unbind(),
+            id: job.id(),
+            value: PyBytes::new(py, job.value()).unbind(),
+            attempts: job.attempts(),
+            handle: Handle::new(job),
+            client,
+        }
+    }
+
+    /// The same for a worker's handler.
+    pub fn of_worker(py: Python<'_>, client: Client, job: api::Job) -> Job {
+        let mut job = Job::new(py, client, job);
+        job.on_worker_thread = job.client.is_blocking();
+        job
+    }
+
+    /// The core's job, as [`Handle::get`] gives it.
+    pub fn core(&self) -> Result<api::Job> {
+        self.handle.get()
+    }
+
+    /// The outcome of a block or handler that ends with this exception, or with None.
+    ///
+    /// # Errors
+    /// What a signal handler raises.
+    pub fn outcome(&self, error: &Bound<'_, PyAny>) -> PyResult<JobOutcome> {
+        if error.is_none() {
+            return Ok(JobOutcome::Done);
+        }
+        let function = if self.on_worker_thread { "describe" } else { "failure" };
+        failed_or_released(&attempts(error.py())?.call_method1(function, (error,))?)
     }
 
     fn run<'py>(
@@ -124,6 +204,24 @@ impl Job {
         self.run(py, move |job| job.retry(delay))
     }
 
+    /// As `retry`, with the claim's backoff as the delay. After the last attempt the dead-letter list keeps `error`,
+    /// a text or an exception.
+    fn fail<'py>(&self, py: Python<'py>, error: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        let text = guard(py, || match error.cast::<PyString>() {
+            Ok(text) => Ok(text.to_string_lossy().into_owned()),
+            Err(_) if error.is_instance_of::<PyBaseException>() => {
+                attempts(py)?.call_method1("describe", (error,))?.extract::<String>()
+            }
+            Err(_) => convert::wrong_type("error must be str or an exception", error),
+        })?;
+        self.run(py, move |job| job.fail(text))
+    }
+
+    /// Returns the job to the end of its queue, without using up an attempt. ConflictError if the claim has ended.
+    fn release<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        self.run(py, api::Job::release)
+    }
+
     /// Restarts the TTL, as `manual_renewal=True` requires. ConflictError if the claim may have been lost.
     fn renew<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         self.run(py, api::Job::renew)
@@ -139,16 +237,41 @@ impl Job {
             return Ok(());
         }
         let failed = exception.iter().any(|item| !item.is_none());
-        match self._end(py, failed) {
-            // Dropping the job retries it anyway, so the block's own exception matters more.
+        match self._end(py, exception) {
+            // The job returns to its queue anyway, so the block's own exception matters more.
             Err(error) if failed && error.is_instance_of::<PyException>(py) => Ok(()),
             ended => ended.map(drop),
         }
     }
 
-    /// Retries or acknowledges the job at the end of a block, unless it has ended.
-    fn _end<'py>(&self, py: Python<'py>, failed: bool) -> PyResult<Bound<'py, PyAny>> {
-        self.run(py, move |job| end(job, failed))
+    /// Ends the job's block, given the arguments of `__exit__`. Renewal stops whatever happens.
+    fn _end<'py>(
+        &self,
+        py: Python<'py>,
+        exception: &Bound<'py, PyTuple>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let error = exception.iter().take(2).rfind(|item| !item.is_none());
+        let outcome =
+            guard(py, || error.map_or(Ok(JobOutcome::Done), |error| self.outcome(&error)))
+                .inspect_err(|_| self._abandon(py))?;
+        self.run(py, move |job| job.end_block(outcome))
+    }
+
+    /// Releases the job in the background, unless it has ended.
+    fn _abandon(&self, py: Python<'_>) {
+        if let Ok(job) = self.core() {
+            py.detach(move || drop(job.end_block(JobOutcome::Released)));
+        }
+    }
+
+    /// Until this is true, dropping the job uses up no attempt. It is no method, because Python handles signals after a call.
+    #[setter(_delivered)]
+    fn set_delivered(&self, delivered: bool) {
+        match self.core() {
+            Ok(job) if delivered => job.mark_delivered(),
+            Ok(job) => job.mark_undelivered(),
+            Err(_) => {}
+        }
     }
 
     /// A future that completes when the claim is lost, for `distkv.aio`.
@@ -176,6 +299,7 @@ impl Client {
     }
 
     /// Implements `Queue.claim`.
+    #[expect(clippy::too_many_arguments, reason = "they are keywords in Python")]
     fn _claim<'py>(
         &self,
         py: Python<'py>,
@@ -184,6 +308,9 @@ impl Client {
         #[pyo3(from_py_with = expiry::ttl)] ttl: Duration,
         #[pyo3(from_py_with = argument::max_attempts)] max_attempts: i64,
         #[pyo3(from_py_with = argument::manual_renewal)] manual_renewal: bool,
+        backoff: &Bound<'py, PyAny>,
+        max_backoff: &Bound<'py, PyAny>,
+        consumer: Option<u64>,
     ) -> PyResult<Bound<'py, PyAny>> {
         guard(py, || {
             let (queue, client) = (convert::bytes("queue", queue)?, self.share());
@@ -192,6 +319,9 @@ impl Client {
             options.ttl = ttl;
             options.max_attempts = convert::number(py, "max_attempts", max_attempts)?;
             options.manual_renewal = manual_renewal;
+            options.backoff = argument::duration("backoff", backoff)?;
+            options.max_backoff = argument::duration("max_backoff", max_backoff)?;
+            options.consumer = consumer;
             self.call(
                 py,
                 move |client| client.claim(queue, options),

@@ -48,6 +48,7 @@ mod update;
 mod wait;
 mod wakeup;
 mod watch;
+mod worker;
 
 use kvcore::api::{self, Bytes, CallOptions, SettingScope};
 use pyo3::prelude::*;
@@ -74,6 +75,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<gevent::Wakeups>()?;
     module.add_function(wrap_pyfunction!(argument::timeout_seconds, module)?)?;
     module.add_function(wrap_pyfunction!(convert::to_bytes, module)?)?;
+    module.add_function(wrap_pyfunction!(misuse::warn_of_deleting, module)?)?;
     module.add_function(wrap_pyfunction!(opening::connect, module)?)?;
     module.add_function(wrap_pyfunction!(opening::open, module)?)?;
     module.add_function(wrap_pyfunction!(backup::restore, module)?)?;

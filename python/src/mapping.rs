@@ -7,6 +7,7 @@ use pyo3::prelude::*;
 use crate::client::{Client, number};
 use crate::convert;
 use crate::errors::guard;
+use crate::misuse::warn_of_deleting;
 use crate::scan::Scan;
 
 #[pymethods]
@@ -31,7 +32,7 @@ impl Client {
 
     fn __delitem__<'py>(&self, py: Python<'py>, key: &Bound<'py, PyAny>) -> PyResult<()> {
         match self.delete(py, key, None, None, None)?.is_truthy()? {
-            true => Ok(()),
+            true => guard(py, || convert::bytes("key", key).map(|key| warn_of_deleting(py, &key))),
             false => Err(PyKeyError::new_err(key.clone().unbind())),
         }
     }

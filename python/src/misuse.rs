@@ -24,6 +24,14 @@ pub fn warn_in_drop(misuse: Misuse) {
     });
 }
 
+/// Logs the core's warning, as `clear` does, if a mapping has deleted a key of a lock or a job.
+#[pyfunction]
+pub fn warn_of_deleting(py: Python<'_>, key: &[u8]) {
+    if let Some(misuse) = Misuse::of_deleting(key) {
+        py.detach(|| misuse.warn());
+    }
+}
+
 /// Extracts a `fence` that the caller has passed. None may come from a failed `try_lock`.
 pub fn fence<'a, 'py>(given: &'a Bound<'py, PyAny>) -> PyResult<Option<&'a Bound<'py, PyAny>>> {
     if given.is_none() {

@@ -7,6 +7,7 @@ use pyo3::prelude::*;
 
 use crate::errors::{exception, raise};
 use crate::gevent::{self, Hub};
+use crate::job::discard;
 
 /// How long Ctrl-C may have to wait before it is seen.
 const SLICE: Duration = Duration::from_millis(50);
@@ -103,7 +104,7 @@ fn cancel<T: Send + 'static>(py: Python<'_>, hub: Option<&Hub<'_>>, op: Op<T>) -
         None => (Ok(()), GRACE),
     };
     // A result that arrives all the same may be a node, which must not be closed with the GIL.
-    py.detach(move || drop(op.wait_for(grace)));
+    py.detach(move || op.wait_for(grace).into_iter().for_each(discard));
     waited
 }
 

@@ -185,6 +185,17 @@ def logs(node, db):
     assert gevent.wait(timeout=30)
 
 
+def worker(node, db):
+    queue, stop = db.queue("mail"), gevent.event.Event()
+    working = started(lambda: queue.work(lambda job: gevent.sleep(0.01), concurrency=4, stop=stop))
+    queue.put_many(["job"] * 8)
+    while db.queues():
+        gevent.sleep(0.01)
+    stop.set()
+    working.get()
+    started(queue.work, print).kill()
+
+
 def exit_while_waiting(node, db):
     for n in range(20):
         gevent.spawn(next, db.watch(str(n)))

@@ -186,7 +186,8 @@ def test_paths_may_be_bytes_and_begin_with_a_tilde(tmp_path, monkeypatch):
 def test_every_type_error_names_its_argument(node, db, tmp_path):
     valid = {"change": bytes, "function": id, "partition": 0, "revision": 1, "lease": 1, "ttl": 60}
     valid |= {"node": node.id, "endpoints": node.address, "permission": "read", "path": tmp_path, "data_dir": tmp_path}
-    valid |= dict.fromkeys(["keys", "mapping_or_pairs", "changes", "checks", "writes"], ())
+    valid |= dict.fromkeys(["keys", "mapping_or_pairs", "changes", "checks", "writes", "values"], ())
+    valid |= {"handlers": {}}
     methods = (getattr(db, name) for name in dir(db) if not name.startswith("_") and name != "update")
     functions = [*methods, distkv.connect, distkv.open, distkv.restore, distkv.verify_backup, distkv.Node]
     functions += [distkv.Check.revision, distkv.Check.range, node.leave, node.wait_departed]

@@ -123,6 +123,14 @@ def test_closing_returns_messages_any_number_of_times(connection):
             assert consume(other, kombu.Queue("q"))().delivery_info["redelivered"] == (attempt > 0)
 
 
+def test_a_message_that_was_only_prefetched_is_not_redelivered(connection, store):
+    connection.Producer().publish("body", routing_key="q")
+    with connection.clone() as other:
+        consume(other, kombu.Queue("q"))
+        until(lambda: store.queue("q").stats().claimed)
+    assert not consume(connection, kombu.Queue("q"))().delivery_info["redelivered"]
+
+
 @pytest.mark.parametrize("value", [b"", b"\xff", b"[]", b'{"properties": 1}', b"[" * 100_000], ids=len)
 def test_a_job_that_is_no_message_is_kept_and_logged(connection, store, caplog, value):
     job = store.queue("q").put(value)

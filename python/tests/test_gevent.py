@@ -17,6 +17,7 @@ PROGRAMS = [
     "hub_and_threads",
     "fork",
     "logs",
+    "worker",
     "exit_while_waiting",
 ]
 

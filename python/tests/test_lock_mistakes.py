@@ -94,6 +94,31 @@ def test_clear_keeps_locks_or_warns_once(run):
     assert (done.stdout.split(), done.stderr.count("keep_locks=True")) == (["0", "0"], 1)
 
 
+@pytest.mark.parametrize(
+    ("statement", "warned"),
+    [
+        ("db.clear(keep_jobs=True); asyncio.run(aio.clear(keep_jobs=True)); assert len(db) == 3", []),
+        ("db.clear(keep_locks=True)", ["jobs"]),
+        ("distkv.Map(db, '_').clear()", ["locks", "jobs"]),
+        ("db.popitem(), db.popitem()", ["locks", "jobs"]),
+        ("asyncio.run(aio.popitem())", ["locks"]),
+        ("for key in db: del db[key]", ["locks", "jobs"]),
+        ("for key in (view := distkv.Map(db, '_q')): del view[key]", ["jobs"]),
+    ],
+)
+def test_mappings_keep_jobs_and_locks_or_warn(run, statement, warned):
+    program = f"""
+        import asyncio, distkv
+
+        aio = distkv.aio.Client(db := distkv.Node().client())
+        db["key"] = db.queue("mail").put("")
+        with db.lock("billing"):
+            {statement}
+    """
+    done = run(program)
+    assert (done.returncode, [kind for kind in ("locks", "jobs") if f"keep_{kind}=" in done.stderr]) == (0, warned)
+
+
 def test_a_cancelled_release_completes(kv, own):
     async def hold(db, kept):
         async with db.lock(own, ttl=600, timeout=WAIT) as lock:

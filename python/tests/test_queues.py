@@ -9,8 +9,10 @@ import distkv
 import pytest
 from conftest import Run, succeeded
 from distkv import aio
+from instances import until
 from test_interrupt import FRAME
 from test_processes import QUIET
+from test_worker import PROGRAM
 
 WAIT = 60
 
@@ -111,18 +113,92 @@ print(queue.claim(30).value)
     assert succeeded(run(QUIET + program, node.address)).splitlines() == ["0 1", "b'child of parent'"]
 
 
-def test_exit_retries_a_job(run: Run, node: distkv.Node, queue: distkv.Queue) -> None:
+@pytest.mark.parametrize(
+    ("statement", "attempts"),
+    [
+        ("job = queue.claim()", 1),
+        ("job = queue.claim(); 1 / 0", 2),
+        ("hold(sys.exit)", 1),
+        ("hold(interrupt)", 1),
+        ("hold(lambda: 1 / 0)", 2),
+        ("hold(lambda: None)", 2),
+        ("with db: hold(sys.exit)", 1),
+        ("asyncio.run(block(sys.exit))", 1),
+        ("asyncio.run(block(interrupt))", 1),
+    ],
+)
+def test_exit_uses_an_attempt_only_after_a_failure(
+    run: Run, node: distkv.Node, queue: distkv.Queue, statement: str, attempts: int
+) -> None:
     program = """
-        import sys, threading
-        import distkv
-
-        db = distkv.connect(sys.argv[1], timeout=30)
-        threading.Thread(target=db.queue("unused").claim, daemon=True).start()
-        job = db.queue(sys.argv[2]).claim(ttl=600)
-    """
+def interrupt():
+    signal.raise_signal(signal.SIGINT)
+def hold(end):
+    job = queue.claim()
+    end()
+async def block(end):
+    async with await async_queue.claim():
+        asyncio.get_running_loop().call_soon(end)
+        await asyncio.Future()
+threading.Thread(target=db.queue("unused").claim, daemon=True).start()
+"""
+    job_id = queue.put("")
     queue.put("")
-    assert run(program, node.address, queue.name.decode()).returncode == 0
-    assert queue.claim(WAIT).attempts == 2
+    done = run(PROGRAM + program + statement, node.address, queue.name.decode())
+    assert done.returncode == (1 if "1 / 0" in statement else -2 if "interrupt" in statement else 0), done.stderr
+    queue.claim(0).ack()
+    with queue.claim(0) as job:
+        assert (job.id, job.attempts) == (job_id, attempts)
+
+
+@pytest.mark.parametrize("error", [SystemExit(1), KeyboardInterrupt(), BaseExceptionGroup("", [SystemExit()])])
+def test_a_stop_in_a_block_uses_no_attempt(queue: distkv.Queue, error: BaseException) -> None:
+    queue.put("")
+    with pytest.raises(type(error)), queue.claim(WAIT, max_attempts=1):
+        raise error
+    assert queue.claim(0).attempts == 1
+
+
+def test_any_exception_is_recorded(queue: distkv.Queue) -> None:
+    class Unprintable(Exception):
+        __str__ = None
+
+    queue.put_many(["", ""])
+    with pytest.raises(Unprintable), queue.claim(WAIT, max_attempts=1):
+        raise Unprintable
+    queue.claim(WAIT, max_attempts=1).fail(OSError("\udcff"))
+    assert [job.error for job in queue.dead()] == ["Unprintable", r"OSError: \udcff"]
+
+
+@pytest.mark.parametrize("turns", range(6))
+def test_a_claim_whose_job_is_never_taken_uses_no_attempt(db: distkv.Client, queue: distkv.Queue, turns: int) -> None:
+    async def main() -> None:
+        claim = asyncio.create_task(aio.Client(db).queue(queue.name).claim(ttl=600))
+        await asyncio.sleep(0)
+        queue.put("")
+        until(lambda: queue.stats().claimed)
+        # Each turn of the loop moves the job one step closer to the program.
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        claim.cancel()
+        await asyncio.wait([claim])
+
+    asyncio.run(main())
+    assert queue.claim(WAIT).attempts == 1
+
+
+@pytest.mark.parametrize("same_thread", [True, False])
+def test_waiting_with_an_unfinished_job_warns(run: Run, same_thread: bool) -> None:
+    program = f"""
+        import threading, distkv
+
+        queue, jobs = distkv.Node().client().queue("q"), []
+        queue.put("")
+        first = threading.Thread(target=lambda: jobs.append(queue.claim(ttl=1)))
+        first.run() if {same_thread} else (first.start(), first.join())
+        queue.claim(2, ttl=1)
+    """
+    assert ("neither acknowledged" in run(program).stderr) == same_thread
 
 
 def test_ctrl_c_interrupts_a_claim_and_uses_no_attempt(run: Run) -> None:

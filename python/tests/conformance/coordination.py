@@ -12,6 +12,7 @@ from verbs import Face, in_seconds
 
 OF_CLIENTS = {"ttl", "leader", "lease", "lock", "try_lock", "campaign", "claim", "watch", "observe"}
 OF_HANDLES = {"revoke", "release", "ack", "retry", "renew", "is_lost", "wait_lost", "events", "unwatch"}
+OF_HANDLES |= {"release_job", "fail_job"}
 OPERATIONS = OF_CLIENTS | OF_HANDLES
 WAIT = 10.0
 
@@ -58,8 +59,8 @@ class Coordination:
     async def _use(self, verb: str, name: str, options: dict[str, Any]) -> Any:
         handle = self.handles[name]
         match verb:
-            case "revoke" | "release" | "ack" | "retry" | "renew":
-                return await self._face.do(getattr(handle, verb), **options)
+            case "revoke" | "release" | "ack" | "retry" | "renew" | "release_job" | "fail_job":
+                return await self._face.do(getattr(handle, verb.removesuffix("_job")), **options)
             case "unwatch":
                 return await self._face.do(handle.close, **options)
             case "events":

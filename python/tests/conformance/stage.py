@@ -14,6 +14,7 @@ from distkv import aio
 from coordination import OPERATIONS, Coordination
 from values import Differs, Saved, compare, resolve
 from verbs import Face, as_bytes, in_seconds, of_client, of_node
+from worker import work
 
 PATIENCE = 60.0
 PAUSE = 0.02
@@ -122,6 +123,8 @@ class Stage:
                 return self._client_of(step["as"], node, **given)
             case _, distkv.Node() | aio.Node() as node:
                 return of_node(self._face, node, verb, given)
+            case "work", distkv.Client() | aio.Client() as client:
+                return work(self._face, client, **in_seconds(given))
             case _, distkv.Client() | aio.Client() as client if verb in OPERATIONS:
                 return self._coordination.call(client, verb, given)
             case _, distkv.Client() | aio.Client() as client:

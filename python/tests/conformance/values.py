@@ -87,7 +87,7 @@ def holds(expected: Any, got: Any, saved: Saved) -> bool:
 def field(of: object, name: str) -> Any:
     """A field of a record, by the name that it has in scripts."""
     try:
-        if name.endswith("_ms"):
+        if name.endswith("_ms") and not hasattr(of, name):
             return getattr(of, name.removesuffix("_ms")) * 1000
         return getattr(of, NAMES.get(name, name))
     except AttributeError:

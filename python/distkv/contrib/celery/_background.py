@@ -1,18 +1,24 @@
 """Writes on a thread, so that an outage does not block a worker's event loop."""
 
+from __future__ import annotations
+
 import threading
 import time
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
 from itertools import islice, takewhile
-from typing import Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 
 import distkv
 
 from ._store import RETRY_SECONDS, TRANSIENT, Store, log
 
 _T = TypeVar("_T")
+
+if TYPE_CHECKING:
+    # A method of `Job`. After "retry" a message counts as redelivered, and after "release" it does not.
+    _Ending: TypeAlias = Literal["ack", "retry", "release"]
 
 _BATCH = 64
 _IDLE_SECONDS = 1.0
@@ -83,7 +89,7 @@ class _Writer(ABC, Generic[_T]):
 
 class _Request(NamedTuple):
     job: distkv.Job
-    requeue: bool
+    ending: _Ending
     done: Callable[[], None]
 
 
@@ -94,15 +100,15 @@ class Acknowledger(_Writer[_Request]):
         super().__init__()
         self._store = store
 
-    def submit(self, job: distkv.Job, requeue: bool, done: Callable[[], None]) -> None:
+    def submit(self, job: distkv.Job, ending: _Ending, done: Callable[[], None]) -> None:
         """Deletes a job or returns it to its queue. That is retried for as long as its claim lasts."""
-        self._add(_Request(job, requeue, done))
+        self._add(_Request(job, ending, done))
 
     def _write(self, requests: list[_Request]) -> int:
-        batch = list(takewhile(lambda it: not it.requeue, requests)) or requests[:1]
+        batch = list(takewhile(lambda it: it.ending == "ack", requests)) or requests[:1]
         if len(batch) == 1 or not self._ack_all(batch):
             for request in batch:
-                self._end(request.job, request.requeue)
+                self._end(request.job, request.ending)
         for request in batch:
             request.done()
         return len(batch)
@@ -118,11 +124,11 @@ class Acknowledger(_Writer[_Request]):
             return False
         return True
 
-    def _end(self, job: distkv.Job, requeue: bool) -> None:
+    def _end(self, job: distkv.Job, ending: _Ending) -> None:
         try:
-            self._retry(job.retry if requeue else job.ack, lambda: job.lost)
+            self._retry(getattr(job, ending), lambda: job.lost)
         except distkv.Error as error:
-            if not requeue:
+            if ending == "ack":
                 log.warning("cannot acknowledge job %s, so it may be delivered again: %s", job.id, str(error))
 
 

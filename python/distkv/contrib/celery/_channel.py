@@ -184,6 +184,7 @@ class Channel(virtual.Channel):
         return delivery and self._track(*delivery, no_ack, lambda: None)
 
     def _track(self, job: distkv.Job, message: Any, no_ack: bool, done: Callable[[], None]) -> Any:
+        job._delivered = True
         self._local.unacknowledged[message.delivery_tag] = job, done
         if no_ack:
             self.basic_ack(message.delivery_tag)
@@ -203,7 +204,7 @@ class Channel(virtual.Channel):
         state = self._local
         for tag in tags:
             if held := state.unacknowledged.pop(tag, None):
-                state.acknowledger.submit(held[0], requeue, held[1])
+                state.acknowledger.submit(held[0], "retry" if requeue else "ack", held[1])
         # Without an event loop, a task may run next on this thread, and crash the process.
         if tags and (connection := self.connection) and not connection.inbox.has_event_loop:
             state.acknowledger.flush()

@@ -61,7 +61,7 @@ class Consumer:
             self._give_back(job)
 
     def _give_back(self, job: distkv.Job) -> None:
-        self._acknowledger.submit(job, True, self._prefetch.release)
+        self._acknowledger.submit(job, "release", self._prefetch.release)
 
     def _deliver_next(self) -> None:
         with self._changed:
@@ -128,5 +128,5 @@ class Consumer:
             return None
         if not self._cancelled and self._prefetch.acquire(lambda: False):
             return delivery
-        delivery[0].retry()
+        delivery[0].release()
         return None

@@ -38,7 +38,8 @@ def _delay(headers: dict[str, Any]) -> float:
 
 def claim(channel: Any, queue: distkv.Queue, wait: float) -> tuple[distkv.Job, Any] | None:
     """Claims a job, and returns it with its `kombu.Message`. A job that is not a message is postponed."""
-    while job := queue.claim(wait, ttl=channel.claim_ttl, max_attempts=_NO_LIMIT):
+    # Unlike `Queue.claim`, this names no consumer: a channel claims while earlier tasks run, which needs no warning.
+    while job := queue._client._claim(queue.name, wait, channel.claim_ttl, _NO_LIMIT, False, 0, 0, consumer=None):
         try:
             raw = json.loads(job.value)  # type: ignore[no-untyped-call]
             # The producer's tag is the same in each queue of a fanout, and in each attempt.
