@@ -14,6 +14,7 @@
 //! | `swift` | argument | The label, if it differs |
 //! | `core` | record | The name of the core's struct, if it differs |
 //! | `by_hand` | record | The layers that have their own declaration |
+//! | `added` | record | Its last fields, if a release lacks them. In Python and Kotlin they are optional and not compared |
 //!
 //! In documentation, `ring()`, `Kind::NotFound`, `allow_all` and `None` are spelled as in each language. A last paragraph
 //! that starts with `>>>` is a Python doctest.
@@ -65,6 +66,9 @@ struct Colocation;
 #[by_hand = "rust"]
 struct QueueStats;
 #[by_hand = "rust"]
+struct QueueInfo;
+#[by_hand = "rust"]
+#[added = "error died_at_ms"]
 struct DeadJob;
 
 // --- Counters and prefixes ---
@@ -123,6 +127,16 @@ fn delete_prefix(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteO
 #[rust = "by_hand"]
 fn delete_prefix_keeping_locks(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
 
+/// Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It is not atomic.
+/// The timeout applies to each page.
+///
+/// An empty prefix fails with `Kind::InvalidArgument` unless `allow_all` is set.
+#[since = "13"]
+#[discardable]
+#[cpp = "erase_prefix_keeping_locks_and_jobs"]
+#[rust = "by_hand"]
+fn delete_prefix_keeping_locks_and_jobs(#[swift = "_"] prefix: Prefix, allow_all: Flag, options: WriteOptions) -> u64 {}
+
 // --- Key groups ---
 
 /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last byte separates
@@ -154,6 +168,38 @@ fn colocations(options: Timeout) -> Vec<Colocation> {}
 #[rust = "by_hand"]
 fn enqueue(#[swift = "_"] queue: QueueName, #[swift = "_"] value: Value, delay: Delay, options: WriteOptions) -> String {}
 
+/// Adds jobs to a queue atomically and in order, and returns their ids.
+///
+/// `Kind::TooLarge` above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does.
+#[since = "13"]
+#[discardable]
+#[c_result = "ids"]
+#[rust = "by_hand"]
+fn enqueue_many(#[swift = "_"] queue: QueueName, #[swift = "_"] values: Values, delay: Delay, options: WriteOptions) -> Vec<String> {}
+
+/// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of either, so the call
+/// can be repeated after a timeout. The window starts when the job is added, and goes on when it is done.
+///
+/// `Kind::InvalidArgument` for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
+#[since = "13"]
+#[discardable]
+#[c_result = "id"]
+#[rust = "by_hand"]
+fn enqueue_once(
+    #[swift = "_"] queue: QueueName,
+    #[swift = "_"] value: Value,
+    key: DeduplicationKey,
+    window: Window,
+    delay: Delay,
+    options: WriteOptions,
+) -> String {
+}
+
+/// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
+#[since = "13"]
+#[rust = "by_hand"]
+fn queues(options: Timeout) -> Vec<QueueInfo> {}
+
 /// Counts the jobs of a queue, at a cost that does not depend on their number.
 #[since = "11"]
 #[rust = "by_hand"]
@@ -169,6 +215,12 @@ fn dead_jobs(#[swift = "_"] queue: QueueName, limit: Limit, options: Timeout) ->
 #[discardable]
 #[rust = "by_hand"]
 fn requeue_job(#[swift = "_"] queue: QueueName, id: JobId, options: WriteOptions) -> bool {}
+
+/// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+#[since = "13"]
+#[discardable]
+#[rust = "by_hand"]
+fn requeue_dead_jobs(#[swift = "_"] queue: QueueName, options: WriteOptions) -> u64 {}
 
 /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
 #[since = "11"]

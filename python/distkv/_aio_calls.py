@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Literal
 
 from ._reports import (
@@ -13,6 +13,7 @@ from ._reports import (
     HealthReport,
     Member,
     Plan,
+    QueueInfo,
     QueueStats,
     Ring,
     Scaling,
@@ -87,6 +88,18 @@ class ForwardedMethods:
         result: int = await self._client.delete_prefix_keeping_locks(prefix, allow_all=allow_all, timeout=timeout)
         return result
 
+    async def delete_prefix_keeping_locks_and_jobs(
+        self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None
+    ) -> int:
+        """Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It
+        is not atomic. The timeout applies to each page.
+
+        An empty prefix fails with InvalidArgumentError unless `allow_all` is set."""
+        result: int = await self._client.delete_prefix_keeping_locks_and_jobs(
+            prefix, allow_all=allow_all, timeout=timeout
+        )
+        return result
+
     async def colocate(self, prefix: _Bytes, segments: int = 1, *, timeout: Duration | None = None) -> None:
         """Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
         byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
@@ -113,6 +126,38 @@ class ForwardedMethods:
         result: str = await self._client.enqueue(queue, value, delay=delay, timeout=timeout)
         return result
 
+    async def enqueue_many(
+        self, queue: _Bytes, values: Iterable[_Bytes], *, delay: Duration = 0.0, timeout: Duration | None = None
+    ) -> list[str]:
+        """Adds jobs to a queue atomically and in order, and returns their ids.
+
+        TooLargeError above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does."""
+        result: list[str] = await self._client.enqueue_many(queue, values, delay=delay, timeout=timeout)
+        return result
+
+    async def enqueue_once(
+        self,
+        queue: _Bytes,
+        value: _Bytes,
+        key: _Bytes,
+        *,
+        window: Duration = 600.0,
+        delay: Duration = 0.0,
+        timeout: Duration | None = None,
+    ) -> str:
+        """Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
+        either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
+        when it is done.
+
+        InvalidArgumentError for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does."""
+        result: str = await self._client.enqueue_once(queue, value, key, window=window, delay=delay, timeout=timeout)
+        return result
+
+    async def queues(self, *, timeout: Duration | None = None) -> list[QueueInfo]:
+        """Lists the queues that have jobs, sorted by name. The timeout applies to each request."""
+        result: list[QueueInfo] = await self._client.queues(timeout=timeout)
+        return result
+
     async def queue_stats(self, queue: _Bytes, *, timeout: Duration | None = None) -> QueueStats:
         """Counts the jobs of a queue, at a cost that does not depend on their number."""
         result: QueueStats = await self._client.queue_stats(queue, timeout=timeout)
@@ -128,6 +173,11 @@ class ForwardedMethods:
         """Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
         that list."""
         result: bool = await self._client.requeue_job(queue, id, timeout=timeout)
+        return result
+
+    async def requeue_dead_jobs(self, queue: _Bytes, *, timeout: Duration | None = None) -> int:
+        """Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic."""
+        result: int = await self._client.requeue_dead_jobs(queue, timeout=timeout)
         return result
 
     async def delete_job(self, queue: _Bytes, id: str, *, timeout: Duration | None = None) -> bool:

@@ -24,6 +24,7 @@ from ._reports import (
     HealthReport,
     Member,
     Plan,
+    QueueInfo,
     QueueStats,
     Ring,
     Scaling,
@@ -37,6 +38,7 @@ from ._ring import Newcomer, Tuning
 from ._settings import ClientSettings, Settings
 from ._types import Duration, FilePath, Location, Size, _Consistency, _Prefer
 from ._verdict import Verdict
+from ._worker import Stop, WorkerOptions
 
 __all__ = [
     "CLIENT_SETTINGS",
@@ -67,6 +69,7 @@ __all__ = [
     "timeout_seconds",
     "to_bytes",
     "verify_backup",
+    "warn_of_deleting",
 ]
 
 _Bytes: TypeAlias = Buffer | str
@@ -171,6 +174,9 @@ def timeout_seconds(given: Duration | None) -> float | None:
 
 def to_bytes(name: str, given: object) -> bytes:
     """Converts a key or value to `bytes`, for the Python modules. `name` is the argument's."""
+
+def warn_of_deleting(key: bytes) -> None:
+    """Logs the core's warning, as `clear` does, if a mapping has deleted a key of a lock or a job."""
 
 def _panic(client: Client | None = None) -> None:
     """Panics, for the tests that a panic is raised as `InternalError`: on the thread that calls, or, with a client, in
@@ -816,9 +822,39 @@ class Client(MutableMapping[bytes, bytes]):
         (b'hello', 1)
         """
     def _claim(
-        self, queue: _Bytes, timeout: Duration | None, ttl: Duration, max_attempts: int, manual_renewal: bool
+        self,
+        queue: _Bytes,
+        timeout: Duration | None,
+        ttl: Duration,
+        max_attempts: int,
+        manual_renewal: bool,
+        backoff: Duration,
+        max_backoff: Duration,
+        consumer: int | None,
     ) -> Job | None:
         """Implements `Queue.claim`."""
+    def work(
+        self,
+        handlers: Mapping[Any, Callable[[Job], object]],
+        *,
+        stop: Stop | None = None,
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        """Runs one worker for up to 64 queues, which take turns and share its `concurrency`. See `Queue.work`.
+
+        handlers: maps the name of each queue to its handler.
+
+            >>> import threading
+            >>> stop = threading.Event()
+            >>> def send(job):
+            ...     print(job.queue, job.value)
+            ...     stop.set()
+            >>> job_id = db.queue("sms").put("hello")
+            >>> db.work({"mail": send, "sms": send}, stop=stop)
+            b'sms' b'hello'
+        """
+    def _worker(self, queues: Iterable[bytes], keywords: WorkerOptions) -> tuple[Any, int]:
+        """Starts a worker, and returns it with its concurrency."""
     def __getitem__(self, key: _Bytes, /) -> bytes: ...
     def __setitem__(self, key: _Bytes, value: _Bytes, /) -> None: ...
     def __delitem__(self, key: _Bytes, /) -> None: ...
@@ -841,10 +877,11 @@ class Client(MutableMapping[bytes, bytes]):
         """Atomically deletes the first key and returns it with its value. KeyError if the store is empty."""
     def setdefault(self, key: _Bytes, default: _Bytes = b"") -> bytes:
         """Atomically sets a key to `default` (the empty value unless given) if it is absent, and returns its value."""
-    def clear(self, *, keep_locks: bool = False) -> None:
+    def clear(self, *, keep_locks: bool = False, keep_jobs: bool = False) -> None:
         """Deletes every key of the store. Like `delete_prefix`, it is not atomic.
 
         keep_locks: leave held locks and elections. Otherwise they are deleted too, with a warning.
+        keep_jobs: leave those and the jobs of queues, which are otherwise deleted with a warning.
         """
     def backup(self, path: FilePath, *, rate: Size | None = None, timeout: Duration | None = None) -> BackupInfo:
         """Writes a backup of the whole cluster at one instant, with its users and roles, and returns a `BackupInfo`.
@@ -923,6 +960,14 @@ class Client(MutableMapping[bytes, bytes]):
 
         An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
         """
+    def delete_prefix_keeping_locks_and_jobs(
+        self, prefix: _Bytes, *, allow_all: bool = False, timeout: Duration | None = None
+    ) -> int:
+        """Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It
+        is not atomic. The timeout applies to each page.
+
+        An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
+        """
     def colocate(self, prefix: _Bytes, segments: int = 1, *, timeout: Duration | None = None) -> None:
         """Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
         byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
@@ -945,6 +990,31 @@ class Client(MutableMapping[bytes, bytes]):
         InvalidArgumentError for a name that is empty, has a "/" or more than 200 bytes; UnsupportedError below
         feature level 9.
         """
+    def enqueue_many(
+        self, queue: _Bytes, values: Iterable[_Bytes], *, delay: Duration = 0.0, timeout: Duration | None = None
+    ) -> list[str]:
+        """Adds jobs to a queue atomically and in order, and returns their ids.
+
+        TooLargeError above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does.
+        """
+    def enqueue_once(
+        self,
+        queue: _Bytes,
+        value: _Bytes,
+        key: _Bytes,
+        *,
+        window: Duration = 600.0,
+        delay: Duration = 0.0,
+        timeout: Duration | None = None,
+    ) -> str:
+        """Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
+        either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
+        when it is done.
+
+        InvalidArgumentError for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
+        """
+    def queues(self, *, timeout: Duration | None = None) -> list[QueueInfo]:
+        """Lists the queues that have jobs, sorted by name. The timeout applies to each request."""
     def queue_stats(self, queue: _Bytes, *, timeout: Duration | None = None) -> QueueStats:
         """Counts the jobs of a queue, at a cost that does not depend on their number."""
     def dead_jobs(self, queue: _Bytes, limit: int = 100, *, timeout: Duration | None = None) -> list[DeadJob]:
@@ -955,6 +1025,8 @@ class Client(MutableMapping[bytes, bytes]):
         """Moves a job from the dead-letter list to the end of its queue, with no attempts. Returns whether it was in
         that list.
         """
+    def requeue_dead_jobs(self, queue: _Bytes, *, timeout: Duration | None = None) -> int:
+        """Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic."""
     def delete_job(self, queue: _Bytes, id: str, *, timeout: Duration | None = None) -> bool:
         """Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed."""
     def status(self) -> Status:
@@ -1393,10 +1465,15 @@ class Lock:
 class Job:
     """A claimed job; `Queue.claim` returns it. Any thread may use it.
 
-    The claim is renewed in the background, without the GIL. Unless the job was acknowledged or retried already,
-    its `with` block acknowledges it on success and retries it on an exception. Garbage collection and interpreter
-    exit retry it too.
+    The claim is renewed in the background, without the GIL. Unless the job has ended already, its `with` block
+    acknowledges it on success, releases it on SystemExit or KeyboardInterrupt, and fails it on another exception.
+    Garbage collection fails it. Interpreter exit releases it, or fails it after an uncaught exception.
     """
+
+    _delivered: bool
+    @property
+    def queue(self) -> bytes:
+        """The name of the job's queue, as bytes."""
     @property
     def id(self) -> str:
         """The job's id, which is the same in every attempt."""
@@ -1419,6 +1496,14 @@ class Job:
         """Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list
         instead. ConflictError if the claim has ended.
         """
+    def fail(self, error: str | BaseException) -> None:
+        """As `retry`, with the claim's backoff as the delay. After the last attempt the dead-letter list keeps `error`,
+        a text or an exception.
+        """
+    def release(self) -> None:
+        """Returns the job to the end of its queue, without using up an attempt. ConflictError if the claim has ended."""
+    def _abandon(self) -> None:
+        """Releases the job in the background, unless it has ended."""
     def renew(self) -> None:
         """Restarts the TTL, as `manual_renewal=True` requires. ConflictError if the claim may have been lost."""
     def __enter__(self) -> Self: ...

@@ -116,6 +116,28 @@ impl Client {
         })
     }
 
+    /// Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It
+    /// is not atomic. The timeout applies to each page.
+    ///
+    /// An empty prefix fails with InvalidArgumentError unless `allow_all` is set.
+    #[pyo3(signature = (prefix, *, allow_all=false, timeout=None))]
+    fn delete_prefix_keeping_locks_and_jobs<'py>(
+        &self,
+        py: Python<'py>,
+        prefix: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = named::allow_all)] allow_all: bool,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let prefix = convert::bytes("prefix", prefix)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| {
+                client.delete_prefix_keeping_locks_and_jobs(prefix, allow_all, options)
+            };
+            self.call(py, start, number)
+        })
+    }
+
     /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
     /// byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
     /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
@@ -184,6 +206,75 @@ impl Client {
         })
     }
 
+    /// Adds jobs to a queue atomically and in order, and returns their ids.
+    ///
+    /// TooLargeError above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does.
+    #[pyo3(signature = (queue, values, *, delay=0.0, timeout=None))]
+    fn enqueue_many<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        values: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::delay)] delay: f64,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let values = named::values(values)?;
+            let delay = convert::seconds(py, "delay", delay)?;
+            let options = convert::options(py, timeout)?;
+            let start =
+                move |client: &api::Client| client.enqueue_many(queue, values, delay, options);
+            self.call(py, start, number)
+        })
+    }
+
+    /// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
+    /// either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
+    /// when it is done.
+    ///
+    /// InvalidArgumentError for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
+    #[pyo3(signature = (queue, value, key, *, window=600.0, delay=0.0, timeout=None))]
+    fn enqueue_once<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        value: &Bound<'py, PyAny>,
+        key: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = named::window)] window: f64,
+        #[pyo3(from_py_with = argument::delay)] delay: f64,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let value = convert::bytes("value", value)?;
+            let key = convert::bytes("key", key)?;
+            let window = convert::seconds(py, "window", window)?;
+            let delay = convert::seconds(py, "delay", delay)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| {
+                client.enqueue_once(queue, value, key, window, delay, options)
+            };
+            self.call(py, start, number)
+        })
+    }
+
+    /// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
+    #[pyo3(signature = (*, timeout=None))]
+    fn queues<'py>(
+        &self,
+        py: Python<'py>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.queues(options);
+            self.call(py, start, |py, result| {
+                object(py, convert::record(py, "QueueInfo", &result)?)
+            })
+        })
+    }
+
     /// Counts the jobs of a queue, at a cost that does not depend on their number.
     #[pyo3(signature = (queue, *, timeout=None))]
     fn queue_stats<'py>(
@@ -235,6 +326,22 @@ impl Client {
             let queue = convert::bytes("queue", queue)?;
             let options = convert::options(py, timeout)?;
             let start = move |client: &api::Client| client.requeue_job(queue, id, options);
+            self.call(py, start, number)
+        })
+    }
+
+    /// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+    #[pyo3(signature = (queue, *, timeout=None))]
+    fn requeue_dead_jobs<'py>(
+        &self,
+        py: Python<'py>,
+        queue: &Bound<'py, PyAny>,
+        #[pyo3(from_py_with = argument::timeout)] timeout: Option<f64>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        guard(py, || {
+            let queue = convert::bytes("queue", queue)?;
+            let options = convert::options(py, timeout)?;
+            let start = move |client: &api::Client| client.requeue_dead_jobs(queue, options);
             self.call(py, start, number)
         })
     }
@@ -888,6 +995,21 @@ impl Client {
 /// Extractors whose `TypeError` names the argument.
 mod named {
     use pyo3::prelude::*;
+
+    use crate::{argument, convert};
+
+    pub fn window(given: &Bound<'_, PyAny>) -> PyResult<f64> {
+        convert::duration(given).map_err(|error| argument::named(given.py(), "window", error))
+    }
+
+    pub fn values(given: &Bound<'_, PyAny>) -> PyResult<Vec<kvcore::api::Bytes>> {
+        // One value is iterable too, and would become a job for each character.
+        if convert::bytes("value", given).is_ok() {
+            let message = "values must be an iterable of values, not one value";
+            return Err(pyo3::exceptions::PyTypeError::new_err(message));
+        }
+        argument::items("values", given, |value| convert::bytes("value", value))
+    }
 
     crate::argument::by_type! {
         allow_all auto_split by consistency force id keep_ttl limit max_dead_fraction moves_per_node node

@@ -45,6 +45,8 @@ struct Record {
     name: String,
     core: String,
     doc: String,
+    /// Its name in UniFFI. A record with added fields has another, because Kotlin's class needs more members than UniFFI writes.
+    uniffi: String,
     by_hand: String,
     fields: Vec<Field>,
 }
@@ -56,6 +58,8 @@ struct Field {
     json: String,
     /// Whether its fields are those of the outer record in JSON.
     flattened: bool,
+    /// Whether a release has the record without it.
+    added: bool,
     doc: String,
     r#type: Row,
 }
@@ -159,7 +163,7 @@ fn call(item: &ItemFn, types: &Types, c_api_version: u32) -> Result<Call> {
 }
 
 fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Record> {
-    let mut given = attributes(&item.attrs, &["core", "by_hand"])?;
+    let mut given = attributes(&item.attrs, &["core", "by_hand", "added"])?;
     let name = item.ident.to_string();
     let core = given.remove("core").unwrap_or(name.clone());
     let mut found = Vec::new();
@@ -176,8 +180,14 @@ fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Re
             format!("kvcore has {} public structs named `{core}`, not one", found.len()).into()
         );
     };
-    let fields = found.fields.iter().map(|one| field(one, types)).collect::<Result<_>>()?;
-    types.add_record(&name, &core);
+    let added: Vec<_> = given.get("added").iter().flat_map(|it| it.split_whitespace()).collect();
+    let fields: Vec<_> =
+        found.fields.iter().map(|one| field(one, types, &added)).collect::<Result<_>>()?;
+    if !fields.iter().skip_while(|one| !one.added).map(|one| &one.core).eq(&added) {
+        return Err("`added` must list the last fields, in order".into());
+    }
+    let uniffi = if added.is_empty() { name.clone() } else { format!("{name}Fields") };
+    types.add_record(&name, &core, &uniffi);
     let by_hand = given.remove("by_hand").unwrap_or_default();
     if !by_hand
         .split_whitespace()
@@ -185,10 +195,10 @@ fn record(item: &ItemStruct, types: &mut Types, sources: &[String]) -> Result<Re
     {
         return Err("`by_hand` can only list python, rust, uniffi and swift".into());
     }
-    Ok(Record { name, core, doc: doc(&found.attrs), by_hand, fields })
+    Ok(Record { name, core, doc: doc(&found.attrs), uniffi, by_hand, fields })
 }
 
-fn field(field: &syn::Field, types: &Types) -> Result<Field> {
+fn field(field: &syn::Field, types: &Types, added: &[&str]) -> Result<Field> {
     let core = field.ident.as_ref().ok_or("a field has no name")?.to_string();
     let serde = serde_options(&field.attrs);
     let renamed = serde.split_once("rename = \"").and_then(|(_, rest)| rest.split('"').next());
@@ -197,6 +207,7 @@ fn field(field: &syn::Field, types: &Types) -> Result<Field> {
         name: if core == "from" || core == "to" { format!("{core}_node") } else { core.clone() },
         json: renamed.unwrap_or(&core).into(),
         flattened: serde.contains("flatten"),
+        added: added.contains(&core.as_str()),
         doc: doc(&field.attrs),
         r#type: types.value(Some(&field.ty))?,
         core,
@@ -228,6 +239,7 @@ mod tests {
             (r#"/** A. */ #[since = "1"] fn a() -> Op<u64> {}"#, "leave out `Op`"),
             (r#"/** A. */ #[since = "1"] fn a() {} /** A. */ #[since = "1"] fn a() {}"#, "twice"),
             ("struct Plan;", "add `struct PlannedMove;`"),
+            (r#"#[added = "error"] struct DeadJob;"#, "the last fields"),
             ("struct Missing;", "0 public structs"),
         ] {
             let error = parse(items).err().unwrap().to_string();

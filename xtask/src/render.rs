@@ -22,6 +22,7 @@ const FILES: &[(&str, &str)] = &[
     ("rust", "bindings/rust/src/admin/calls.rs"),
     ("uniffi", "bindings/uniffi/src/calls.rs"),
     ("swift", "bindings/uniffi/swift/Sources/Distkv/Calls.swift"),
+    ("kotlin_records", "bindings/uniffi/kotlin/src/main/kotlin/io/distkv/ffi/Records.kt"),
     ("java_options", "bindings/uniffi/kotlin/src/main/kotlin/io/distkv/java/Options.kt"),
     ("rust_test", "tests/conformance/src/declared.rs"),
     ("c_test", "bindings/c/tests/conformance/declared.c"),

@@ -64,9 +64,9 @@ impl Types {
     }
 
     /// Makes a record known by its own name and by the core's.
-    pub fn add_record(&mut self, name: &str, core: &str) {
+    pub fn add_record(&mut self, name: &str, core: &str, uniffi: &str) {
         let row = ["python", "rust", "uniffi", "kotlin", "swift", "record"]
-            .map(|key| (key.to_owned(), name.to_owned()));
+            .map(|key| (key.to_owned(), if key == "uniffi" { uniffi } else { name }.to_owned()));
         self.values.insert(core.into(), row.clone().into());
         self.values.insert(name.into(), row.into());
     }

@@ -84,6 +84,30 @@ extension Client {
         return Int(result)
     }
 
+    /// Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It
+    /// is not atomic. The timeout applies to each page.
+    ///
+    /// An empty prefix fails with `invalidArgument` unless `allowAll` is set.
+    @discardableResult
+    public func deletePrefixKeepingLocksAndJobs(
+        _ prefix: some DataConvertible,
+        allowAll: Bool = false,
+        timeout: Duration? = nil
+    ) async throws -> Int {
+        let prefix = prefix.data
+        try carry(prefix)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.deletePrefixKeepingLocksAndJobs(
+                prefix: prefix,
+                allowAll: allowAll,
+                options: options,
+                cancel: $0
+            )
+        }
+        return Int(result)
+    }
+
     /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
     /// byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
     /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
@@ -138,6 +162,77 @@ extension Client {
         return result
     }
 
+    /// Adds jobs to a queue atomically and in order, and returns their ids.
+    ///
+    /// `tooLarge` above 5,000 jobs or 16 MiB; otherwise it fails as `enqueue()` does.
+    @discardableResult
+    public func enqueueMany(
+        _ queue: some DataConvertible,
+        _ values: some Sequence<some DataConvertible>,
+        delay: Duration = .zero,
+        timeout: Duration? = nil
+    ) async throws -> [String] {
+        let queue = queue.data
+        try carry(queue)
+        let values = values.map(\.data)
+        try carry(values.map(\.count).reduce(0, +))
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.enqueueMany(
+                queue: queue,
+                values: values,
+                delay: delay.milliseconds,
+                options: options,
+                cancel: $0
+            )
+        }
+        return result
+    }
+
+    /// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
+    /// either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
+    /// when it is done.
+    ///
+    /// `invalidArgument` for a key that is empty or above 1,024 bytes; otherwise it fails as `enqueue()` does.
+    @discardableResult
+    public func enqueueOnce(
+        _ queue: some DataConvertible,
+        _ value: some DataConvertible,
+        key: some DataConvertible,
+        window: Duration = .seconds(600),
+        delay: Duration = .zero,
+        timeout: Duration? = nil
+    ) async throws -> String {
+        let queue = queue.data
+        try carry(queue)
+        let value = value.data
+        try carry(value)
+        let key = key.data
+        try carry(key)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.enqueueOnce(
+                queue: queue,
+                value: value,
+                key: key,
+                window: window.milliseconds,
+                delay: delay.milliseconds,
+                options: options,
+                cancel: $0
+            )
+        }
+        return result
+    }
+
+    /// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
+    public func queues(timeout: Duration? = nil) async throws -> [QueueInfo] {
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.queues(options: options, cancel: $0)
+        }
+        return result.map { QueueInfo($0) }
+    }
+
     /// Counts the jobs of a queue, at a cost that does not depend on their number.
     public func queueStats(_ queue: some DataConvertible, timeout: Duration? = nil) async throws -> QueueStats {
         let queue = queue.data
@@ -175,6 +270,18 @@ extension Client {
             try await self.handle.requeueJob(queue: queue, id: id, options: options, cancel: $0)
         }
         return result
+    }
+
+    /// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+    @discardableResult
+    public func requeueDeadJobs(_ queue: some DataConvertible, timeout: Duration? = nil) async throws -> Int {
+        let queue = queue.data
+        try carry(queue)
+        let options = CallOptions(changing: timeout)
+        let result = try await call {
+            try await self.handle.requeueDeadJobs(queue: queue, options: options, cancel: $0)
+        }
+        return Int(result)
     }
 
     /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed.
@@ -1038,6 +1145,19 @@ public struct QueueStats: Sendable, Hashable {
     }
 }
 
+/// A queue that has jobs.
+public struct QueueInfo: Sendable, Hashable {
+    /// Its name.
+    public let name: Data
+    /// Its jobs.
+    public let stats: QueueStats
+
+    init(_ record: DistkvFFI.QueueInfo) {
+        name = record.name
+        stats = QueueStats(record.stats)
+    }
+}
+
 /// A job in the dead-letter list.
 public struct DeadJob: Sendable, Hashable {
     /// Its id.
@@ -1046,10 +1166,17 @@ public struct DeadJob: Sendable, Hashable {
     public let value: Data
     /// How many times it was claimed.
     public let attempts: Int
+    /// The error of its last attempt, as one line of at most 1,000 bytes. Empty if none was reported, as when its
+    /// consumer crashed.
+    public let error: String
+    /// When it went to the list, in milliseconds since 1970; 0 if the nodes are too old to say.
+    public let diedAtMs: Int
 
-    init(_ record: DistkvFFI.DeadJob) {
+    init(_ record: DistkvFFI.DeadJobFields) {
         id = record.id
         value = record.value
         attempts = Int(record.attempts)
+        error = record.error
+        diedAtMs = Int(record.diedAtMs)
     }
 }

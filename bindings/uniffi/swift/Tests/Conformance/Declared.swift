@@ -68,6 +68,24 @@ extension Client {
                 let result: Any = try await self.deletePrefixKeepingLocks(prefix, allowAll: allowAll, timeout: timeout)
                 return .result(result)
             }
+        case "delete_prefix_keeping_locks_and_jobs":
+            let prefix = try given.need("prefix", given.bytes("prefix"))
+            let allowAll = try given.bool("allow_all") ?? false
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.deletePrefixKeepingLocksAndJobs(prefix)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.deletePrefixKeepingLocksAndJobs(
+                    prefix,
+                    allowAll: allowAll,
+                    timeout: timeout
+                )
+                return .result(result)
+            }
         case "colocate":
             let prefix = try given.need("prefix", given.bytes("prefix"))
             let segments = try given.int("segments") ?? 1
@@ -109,6 +127,57 @@ extension Client {
                 let result: Any = try await self.enqueue(queue, value, delay: delay, timeout: timeout)
                 return .result(result)
             }
+        case "enqueue_many":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let values = try given.need("values", given.list("values", "bytes", \.data))
+            let delay = try given.time("delay_ms") ?? .zero
+            let timeout = try given.time("timeout_ms")
+            if count == 2 {
+                return {
+                    let result: Any = try await self.enqueueMany(queue, values)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.enqueueMany(queue, values, delay: delay, timeout: timeout)
+                return .result(result)
+            }
+        case "enqueue_once":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let value = try given.need("value", given.bytes("value"))
+            let key = try given.need("key", given.bytes("key"))
+            let window = try given.time("window_ms") ?? .seconds(600)
+            let delay = try given.time("delay_ms") ?? .zero
+            let timeout = try given.time("timeout_ms")
+            if count == 3 {
+                return {
+                    let result: Any = try await self.enqueueOnce(queue, value, key: key)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.enqueueOnce(
+                    queue,
+                    value,
+                    key: key,
+                    window: window,
+                    delay: delay,
+                    timeout: timeout
+                )
+                return .result(result)
+            }
+        case "queues":
+            let timeout = try given.time("timeout_ms")
+            if count == 0 {
+                return {
+                    let result: Any = try await self.queues()
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.queues(timeout: timeout)
+                return .result(result)
+            }
         case "queue_stats":
             let queue = try given.need("queue", given.bytes("queue"))
             let timeout = try given.time("timeout_ms")
@@ -148,6 +217,19 @@ extension Client {
             }
             return {
                 let result: Any = try await self.requeueJob(queue, id: id, timeout: timeout)
+                return .result(result)
+            }
+        case "requeue_dead_jobs":
+            let queue = try given.need("queue", given.bytes("queue"))
+            let timeout = try given.time("timeout_ms")
+            if count == 1 {
+                return {
+                    let result: Any = try await self.requeueDeadJobs(queue)
+                    return .result(result)
+                }
+            }
+            return {
+                let result: Any = try await self.requeueDeadJobs(queue, timeout: timeout)
                 return .result(result)
             }
         case "delete_job":
