@@ -350,6 +350,12 @@ typedef struct distkv_update distkv_update;
 typedef struct distkv_watch distkv_watch;
 
 /**
+ * Runs handlers for the jobs of queues until it is stopped. It needs no client until it runs, so it can be created
+ * before a signal handler is installed. May be used from any number of threads at once.
+ */
+typedef struct distkv_worker distkv_worker;
+
+/**
  * A borrowed byte range. The library reads input slices during the call and keeps no pointer to them. Output
  * slices belong to the library, and the function that returns one documents its lifetime. A length of 0 is an
  * empty value; the pointer is then ignored and may be NULL.
@@ -398,6 +404,14 @@ typedef struct {
 } distkv_fence;
 
 /**
+ * Handles one job, on a thread of the worker. It may block and call the library. It returns NULL to acknowledge the
+ * job, or an error to fail the attempt: one from a call or from distkv_error_new, which the library frees. It may
+ * instead end the job itself, with a blocking call or distkv_transaction_ack. The job is borrowed until it returns.
+ * It must return, and not leave by longjmp, pthread_exit or a C++ exception.
+ */
+typedef distkv_error *(*distkv_worker_handler)(const distkv_job *job, void *user_data);
+
+/**
  * Receives a log record. `level` is a DISTKV_LOG_ constant; `logger` is "distkv.audit" or names a layer, as in
  * "distkv.node"; `message` is one line with control characters escaped. Both strings are NUL-terminated UTF-8,
  * valid until the callback returns. It must not leave by longjmp or a C++ exception.
@@ -418,8 +432,8 @@ extern "C" {
 const char *distkv_version(void);
 
 /**
- * Creates an application error for a distkv_transaction_body to return. It is neither retryable nor maybe
- * applied. Since API version 4.
+ * Creates an application error for a distkv_transaction_body or distkv_worker_handler to return. It is neither
+ * retryable nor maybe applied. Since API version 4.
  *
  * @param code    A negative number. The library never uses those.
  * @param message UTF-8, NUL-terminated. Copied.
@@ -1713,6 +1727,8 @@ distkv_future *distkv_client_commit_async(const distkv_client *client,
  * sets the TTL only if the key has no expiry. Other calls that write values return
  * DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
  *
+ * Worker: how long a claim outlasts a worker that has crashed; at least 100. Default: 30 s.
+ *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
 distkv_error *distkv_options_set_ttl_ms(distkv_options *options,
@@ -2530,8 +2546,8 @@ distkv_error *distkv_options_set_manual_renewal(distkv_options *options,
                                                 bool manual);
 
 /**
- * Claim: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
- * Default: 5. Since API version 11.
+ * Claim or worker: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
+ * Default: 5 for a claim, 25 for a worker. Since API version 11.
  *
  * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
  */
@@ -2544,7 +2560,8 @@ distkv_error *distkv_options_set_max_attempts(distkv_options *options,
  * @param queue   The name of the queue. Borrowed for the call.
  * @param ttl_ms  How long the claim lasts without renewal, in milliseconds; at least 100.
  * @param wait_ms Maximum wait in milliseconds; 0 for no limit. A ready job is claimed however short the wait is.
- * @param options Options (max attempts, manual renewal), NULL for the defaults. Read during the call only.
+ * @param options Options (max attempts, backoff, max backoff, manual renewal), NULL for the defaults.
+ *                Read during the call only.
  * @param job     Receives the job; NULL if there was none in time, which is not an error, and on failure. Free it
  *                with distkv_job_free, before the client.
  * @return As distkv_client_enqueue.
@@ -2570,7 +2587,7 @@ distkv_future *distkv_client_claim_async(const distkv_client *client,
 
 /**
  * Takes the result of distkv_client_claim_async. Blocks until the future is complete. A job that is never taken is
- * retried when the future is freed. Since API version 11.
+ * released when the future is freed, without using up an attempt. Since API version 11.
  *
  * @param job Receives the job; NULL if there was none in time, and on failure. Free it with distkv_job_free.
  * @return As distkv_client_claim; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -2583,6 +2600,12 @@ distkv_error *distkv_future_get_job(const distkv_future *future,
  * distkv_job_free. Empty if `job` is NULL. Thread-safe. Since API version 11.
  */
 distkv_slice distkv_job_id(const distkv_job *job);
+
+/**
+ * Returns the name of a job's queue. Borrowed, not NUL-terminated, and valid until distkv_job_free. Empty if `job` is
+ * NULL. Thread-safe. Since API version 13.
+ */
+distkv_slice distkv_job_queue(const distkv_job *job);
 
 /**
  * Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe. Since
@@ -2626,6 +2649,39 @@ distkv_error *distkv_job_retry(const distkv_job *job,
  */
 distkv_future *distkv_job_retry_async(const distkv_job *job,
                                       uint64_t delay_ms);
+
+/**
+ * As distkv_job_retry, with the claim's backoff as the delay. Since API version 13.
+ *
+ * @param error The text that the dead-letter list keeps after the last attempt, cut to 1,000 bytes. NUL-terminated;
+ *              invalid UTF-8 is replaced. May be NULL. Borrowed for the call.
+ * @return As distkv_job_ack.
+ */
+distkv_error *distkv_job_fail(const distkv_job *job,
+                              const char *error);
+
+/**
+ * Asynchronous form of distkv_job_fail. The job may be freed before the future completes. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_job_fail_async(const distkv_job *job,
+                                     const char *error);
+
+/**
+ * Returns a job to the end of its queue, without using up an attempt. The handle must still be freed. Since API
+ * version 13.
+ *
+ * @return As distkv_job_ack.
+ */
+distkv_error *distkv_job_release(const distkv_job *job);
+
+/**
+ * Asynchronous form of distkv_job_release. The job may be freed before the future completes. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+ */
+distkv_future *distkv_job_release_async(const distkv_job *job);
 
 /**
  * Restarts the TTL of a claim; see distkv_options_set_manual_renewal. Since API version 11.
@@ -2693,6 +2749,95 @@ distkv_error *distkv_transaction_enqueue(const distkv_transaction *transaction,
  */
 distkv_error *distkv_transaction_ack(const distkv_transaction *transaction,
                                      const distkv_job *job);
+
+/**
+ * Creates a worker; never NULL. Free it with distkv_worker_free. Thread-safe. Since API version 13.
+ */
+distkv_worker *distkv_worker_new(void);
+
+/**
+ * Calls a handler for each job of the queues, which take turns. Failed jobs are retried with backoff, and outages of
+ * the store are waited out. A handler's error goes to the log callback, or to stderr if there is none. Since API
+ * version 13.
+ *
+ * Blocks until the worker has stopped and all handlers have returned. After its time limit or the stop timeout a
+ * handler loses its job but is not interrupted, so a long one should check distkv_job_is_lost.
+ *
+ * @param queues    An array of `count` names, 1 to 64. Borrowed for the call.
+ * @param options   Options (concurrency, TTL of a claim, max attempts, backoff, max backoff, time limit, stop
+ *                  timeout), NULL for the defaults. The default TTL is 30 s. Read during the call only.
+ * @param user_data Passed to the handler. May be NULL. It is not used after the call.
+ * @return NULL after a stop; DISTKV_INVALID_ARGUMENT, DISTKV_FORKED, DISTKV_WOULD_DEADLOCK; DISTKV_OVERLOADED if a
+ * thread cannot be started; DISTKV_CLOSED or DISTKV_CANCELLED if the client is closed; or an error that waiting
+ * cannot resolve, such as DISTKV_PERMISSION_DENIED. Thread-safe; a stop ends all runs of the worker.
+ */
+distkv_error *distkv_worker_run(const distkv_worker *worker,
+                                const distkv_client *client,
+                                const distkv_slice *queues,
+                                size_t count,
+                                const distkv_options *options,
+                                distkv_worker_handler handler,
+                                void *user_data);
+
+/**
+ * Stops a worker permanently, also before it runs. Running handlers get the stop timeout; then their jobs are
+ * released without using up an attempt. NULL does nothing. Never blocks. Thread-safe and async-signal-safe, so a
+ * SIGTERM handler may call it. Since API version 13.
+ */
+void distkv_worker_stop(const distkv_worker *worker);
+
+/**
+ * As distkv_worker_stop, but releases the jobs of running handlers without the stop timeout. Thread-safe and
+ * async-signal-safe. Since API version 13.
+ */
+void distkv_worker_stop_now(const distkv_worker *worker);
+
+/**
+ * Frees a worker. NULL does nothing. No other thread or signal handler may be using it. Since API version 13.
+ */
+void distkv_worker_free(distkv_worker *worker);
+
+/**
+ * Claim or worker: the delay after a job's first failure. It doubles with each attempt, and jitter takes off up to
+ * half. Default: none for a claim, 1 s for a worker. Since API version 13.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_backoff_ms(distkv_options *options,
+                                            uint64_t backoff_ms);
+
+/**
+ * Claim or worker: the delay at which the backoff stops doubling. Default: 10 minutes. Since API version 13.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_max_backoff_ms(distkv_options *options,
+                                                uint64_t max_backoff_ms);
+
+/**
+ * Worker: how many handlers run at once, each on its own thread; 1 to 4,096. Default: 1. Since API version 13.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_concurrency(distkv_options *options,
+                                             uint32_t concurrency);
+
+/**
+ * Worker: an attempt fails if its handler takes longer. Above 0. Default: 30 minutes. Since API version 13.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_time_limit_ms(distkv_options *options,
+                                               uint64_t time_limit_ms);
+
+/**
+ * Worker: how long running handlers get after a stop, before their jobs are released. Default: 10 s. Since API
+ * version 13.
+ *
+ * @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
+ */
+distkv_error *distkv_options_set_stop_timeout_ms(distkv_options *options,
+                                                 uint64_t stop_timeout_ms);
 
 /**
  * Atomically adds `by`, which may be negative, to a signed 64-bit integer stored as decimal text, and returns
@@ -2806,6 +2951,33 @@ distkv_future *distkv_client_delete_prefix_keeping_locks_async(const distkv_clie
                                                                const distkv_options *options);
 
 /**
+ * Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It is
+ * not atomic. The timeout applies to each page.
+ *
+ * An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 13.
+ *
+ * @param prefix At most 16 KiB. Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param count Receives the result, 0 on failure. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_delete_prefix_keeping_locks_and_jobs(const distkv_client *client,
+                                                                 distkv_slice prefix,
+                                                                 bool allow_all,
+                                                                 const distkv_options *options,
+                                                                 uint64_t *count);
+
+/**
+ * Asynchronous form of distkv_client_delete_prefix_keeping_locks_and_jobs, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_delete_prefix_keeping_locks_and_jobs_async(const distkv_client *client,
+                                                                        distkv_slice prefix,
+                                                                        bool allow_all,
+                                                                        const distkv_options *options);
+
+/**
  * Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last byte
  * separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or
  * transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds. For
@@ -2886,6 +3058,101 @@ distkv_future *distkv_client_enqueue_async(const distkv_client *client,
                                            const distkv_options *options);
 
 /**
+ * Adds jobs to a queue atomically and in order, and returns their ids.
+ *
+ * DISTKV_TOO_LARGE above 5,000 jobs or 16 MiB; otherwise it fails as distkv_client_enqueue does. Since API
+ * version 13.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param values An array of `count` values; may be NULL if that is 0. Borrowed for the call.
+ * @param delay_ms In milliseconds; 0 for none.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param ids Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
+ * with distkv_bytes_free. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_enqueue_many(const distkv_client *client,
+                                         distkv_slice queue,
+                                         const distkv_slice *values,
+                                         size_t count,
+                                         uint64_t delay_ms,
+                                         const distkv_options *options,
+                                         distkv_bytes **ids);
+
+/**
+ * Asynchronous form of distkv_client_enqueue_many, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_enqueue_many_async(const distkv_client *client,
+                                                distkv_slice queue,
+                                                const distkv_slice *values,
+                                                size_t count,
+                                                uint64_t delay_ms,
+                                                const distkv_options *options);
+
+/**
+ * Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of either,
+ * so the call can be repeated after a timeout. The window starts when the job is added, and goes on when it is
+ * done.
+ *
+ * DISTKV_INVALID_ARGUMENT for a key that is empty or above 1,024 bytes; otherwise it fails as
+ * distkv_client_enqueue does. Since API version 13.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param value Any bytes. Borrowed for the call.
+ * @param key 1 to 1,024 bytes. Borrowed for the call.
+ * @param window_ms In milliseconds. The other languages default to 600000 (10 minutes).
+ * @param delay_ms In milliseconds; 0 for none.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param id Receives the result, in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_enqueue_once(const distkv_client *client,
+                                         distkv_slice queue,
+                                         distkv_slice value,
+                                         distkv_slice key,
+                                         uint64_t window_ms,
+                                         uint64_t delay_ms,
+                                         const distkv_options *options,
+                                         distkv_bytes **id);
+
+/**
+ * Asynchronous form of distkv_client_enqueue_once, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_enqueue_once_async(const distkv_client *client,
+                                                distkv_slice queue,
+                                                distkv_slice value,
+                                                distkv_slice key,
+                                                uint64_t window_ms,
+                                                uint64_t delay_ms,
+                                                const distkv_options *options);
+
+/**
+ * Lists the queues that have jobs, sorted by name. The timeout applies to each request. Since API version 13.
+ *
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param json Receives the result as JSON, [{"name": [byte values], "stats": {"ready", "delayed", "claimed",
+ * "dead", "oldest_age_ms"}}] (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure.
+ * Free it with distkv_bytes_free.
+ * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+ */
+distkv_error *distkv_client_queues_json(const distkv_client *client,
+                                        const distkv_options *options,
+                                        distkv_bytes **json);
+
+/**
+ * Asynchronous form of distkv_client_queues_json, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_queues_json_async(const distkv_client *client,
+                                               const distkv_options *options);
+
+/**
  * Counts the jobs of a queue, at a cost that does not depend on their number. Since API version 11.
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
@@ -2914,8 +3181,9 @@ distkv_future *distkv_client_queue_stats_json_async(const distkv_client *client,
  *
  * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
  * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
- * @param json Receives the result as JSON, [{"id", "value": [byte values], "attempts"}] (later versions may add
- * fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+ * @param json Receives the result as JSON, [{"id", "value": [byte values], "attempts", "error", "died_at_ms"}]
+ * (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+ * distkv_bytes_free.
  * @return NULL, or an error named above or at distkv_client_get. Thread-safe.
  */
 distkv_error *distkv_client_dead_jobs_json(const distkv_client *client,
@@ -2959,6 +3227,29 @@ distkv_future *distkv_client_requeue_job_async(const distkv_client *client,
                                                distkv_slice queue,
                                                distkv_slice id,
                                                const distkv_options *options);
+
+/**
+ * Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+ * Since API version 13.
+ *
+ * @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+ * @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+ * @param count Receives the result, 0 on failure. May be NULL.
+ * @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+ */
+distkv_error *distkv_client_requeue_dead_jobs(const distkv_client *client,
+                                              distkv_slice queue,
+                                              const distkv_options *options,
+                                              uint64_t *count);
+
+/**
+ * Asynchronous form of distkv_client_requeue_dead_jobs, with the same arguments. Since API version 13.
+ *
+ * @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+ */
+distkv_future *distkv_client_requeue_dead_jobs_async(const distkv_client *client,
+                                                     distkv_slice queue,
+                                                     const distkv_options *options);
 
 /**
  * Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed. Since API version

@@ -41,5 +41,6 @@
 #include "distkv/scan.hpp"
 #include "distkv/transaction.hpp"
 #include "distkv/watch.hpp"
+#include "distkv/worker.hpp"
 
 #endif

@@ -6,8 +6,10 @@
 #include <chrono>
 #include <cstdint>
 #include <string>
+#include <vector>
 
 #include "access.hpp"
+#include "batch.hpp"
 #include "bytes.hpp"
 #include "error.hpp"
 #include "future.hpp"
@@ -112,6 +114,34 @@ public:
         });
     }
 
+    /// Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It
+    /// is not atomic. The timeout applies to each page.
+    ///
+    /// An empty prefix fails with errc::invalid_argument unless `allow_all` is set.
+    result<std::uint64_t> erase_prefix_keeping_locks_and_jobs(
+        slice prefix,
+        bool allow_all = false,
+        time_limit timeout = {}
+    ) const
+    {
+        uint64_t output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_delete_prefix_keeping_locks_and_jobs(c_client(), prefix, allow_all, given, &output);
+        });
+        return outcome(failure, output);
+    }
+    future<std::uint64_t> erase_prefix_keeping_locks_and_jobs_async(
+        slice prefix,
+        bool allow_all = false,
+        time_limit timeout = {}
+    ) const
+    {
+        const auto take = take_number<std::uint64_t, distkv_future_get_count>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_delete_prefix_keeping_locks_and_jobs_async(c_client(), prefix, allow_all, given);
+        });
+    }
+
     /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last
     /// byte separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch
     /// or transaction within a group involves only its partition. The rule is permanent, and repeating it
@@ -183,6 +213,121 @@ public:
         });
     }
 
+    /// Adds jobs to a queue atomically and in order, and returns their ids.
+    ///
+    /// errc::too_large above 5,000 jobs or 16 MiB; otherwise it fails as enqueue does.
+    ///
+    /// distkv_client_enqueue_many describes the arguments and the JSON.
+    result<std::string> enqueue_many(
+        slice queue,
+        const std::vector<slice> &values,
+        std::chrono::milliseconds delay = {},
+        time_limit timeout = {}
+    ) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_enqueue_many(
+                c_client(),
+                queue,
+                to_slices(values).data(), values.size(),
+                to_ttl(delay),
+                given,
+                &output
+            );
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> enqueue_many_async(
+        slice queue,
+        const std::vector<slice> &values,
+        std::chrono::milliseconds delay = {},
+        time_limit timeout = {}
+    ) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_enqueue_many_async(
+                c_client(),
+                queue,
+                to_slices(values).data(), values.size(),
+                to_ttl(delay),
+                given
+            );
+        });
+    }
+
+    /// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of
+    /// either, so the call can be repeated after a timeout. The window starts when the job is added, and goes on
+    /// when it is done.
+    ///
+    /// errc::invalid_argument for a key that is empty or above 1,024 bytes; otherwise it fails as enqueue does.
+    result<std::string> enqueue_once(
+        slice queue,
+        slice value,
+        slice key,
+        std::chrono::milliseconds window = std::chrono::minutes(10),
+        std::chrono::milliseconds delay = {},
+        time_limit timeout = {}
+    ) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_enqueue_once(
+                c_client(),
+                queue,
+                value,
+                key,
+                to_ttl(window),
+                to_ttl(delay),
+                given,
+                &output
+            );
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> enqueue_once_async(
+        slice queue,
+        slice value,
+        slice key,
+        std::chrono::milliseconds window = std::chrono::minutes(10),
+        std::chrono::milliseconds delay = {},
+        time_limit timeout = {}
+    ) const
+    {
+        const auto take = take_string<distkv_future_get_text>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_enqueue_once_async(
+                c_client(),
+                queue,
+                value,
+                key,
+                to_ttl(window),
+                to_ttl(delay),
+                given
+            );
+        });
+    }
+
+    /// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
+    ///
+    /// distkv_client_queues_json describes the arguments and the JSON.
+    result<std::string> queues_json(time_limit timeout = {}) const
+    {
+        distkv_bytes *output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_queues_json(c_client(), given, &output);
+        });
+        return outcome(failure, to_text(output));
+    }
+    future<std::string> queues_json_async(time_limit timeout = {}) const
+    {
+        const auto take = take_string<distkv_future_get_json>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_queues_json_async(c_client(), given);
+        });
+    }
+
     /// Counts the jobs of a queue, at a cost that does not depend on their number.
     ///
     /// distkv_client_queue_stats_json describes the arguments and the JSON.
@@ -237,6 +382,23 @@ public:
         const auto take = take_number<bool, distkv_future_get_existed>;
         return detail::begin(timeout, take, [&](const distkv_options *given) {
             return distkv_client_requeue_job_async(c_client(), queue, id, given);
+        });
+    }
+
+    /// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+    result<std::uint64_t> requeue_dead_jobs(slice queue, time_limit timeout = {}) const
+    {
+        uint64_t output{};
+        distkv_error *failure = settings(timeout).call([&](const distkv_options *given) {
+            return distkv_client_requeue_dead_jobs(c_client(), queue, given, &output);
+        });
+        return outcome(failure, output);
+    }
+    future<std::uint64_t> requeue_dead_jobs_async(slice queue, time_limit timeout = {}) const
+    {
+        const auto take = take_number<std::uint64_t, distkv_future_get_count>;
+        return detail::begin(timeout, take, [&](const distkv_options *given) {
+            return distkv_client_requeue_dead_jobs_async(c_client(), queue, given);
         });
     }
 

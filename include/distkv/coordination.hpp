@@ -301,6 +301,16 @@ public:
     /// The queue would outlive a temporary client.
     distkv::queue queue(std::string name) const && = delete;
 
+    /// As queue::work, for 1 to 64 queues that take turns. The names are in braces, or any range; job::queue tells the
+    /// handler which one a job is from.
+    template <class Handler, class Names = std::initializer_list<slice>>
+    result<void> work(const Names &queues, Handler handler, const worker_options &options = {},
+                      const worker_stop &stop = {}) const
+    {
+        const auto &all = kept(queues);
+        return job_runner::work(client_handle(), to_slices(all), handler, options, stop);
+    }
+
 private:
     const distkv_client *client_handle() const noexcept { return static_cast<const Client *>(this)->handle(); }
 

@@ -16,6 +16,9 @@
 #include "settings.hpp"
 
 namespace distkv {
+namespace detail {
+class job_runner;
+} // namespace detail
 
 /// A job from queue::claim. By default the library renews the claim in the background. Unless the job was acknowledged
 /// or retried, the destructor retries it in the background. Thread-safe.
@@ -26,6 +29,9 @@ public:
 
     /// Its id, which is the same in every attempt.
     std::string id() const { return std::string(view(distkv_job_id(handle()))); }
+
+    /// The name of its queue, valid for as long as the job.
+    std::string_view queue() const noexcept { return view(distkv_job_queue(handle())); }
 
     /// Its value, valid for as long as the job.
     std::string_view value() const noexcept { return view(distkv_job_value(handle())); }
@@ -48,6 +54,17 @@ public:
         return {distkv_job_retry_async(handle(), detail::to_ttl(delay)), detail::take_nothing};
     }
 
+    /// As `retry`, with the claim's backoff as the delay. After the last attempt the dead-letter list keeps the text.
+    result<void> fail(const std::string &text) const { return detail::outcome(distkv_job_fail(handle(), text.c_str())); }
+    future<void> fail_async(const std::string &text) const
+    {
+        return {distkv_job_fail_async(handle(), text.c_str()), detail::take_nothing};
+    }
+
+    /// Returns the job to the end of its queue, without using up an attempt. errc::conflict if the claim has ended.
+    result<void> release() const { return detail::outcome(distkv_job_release(handle())); }
+    future<void> release_async() const { return {distkv_job_release_async(handle()), detail::take_nothing}; }
+
     /// Restarts the TTL of the claim; see claim_options::manual_renewal. errc::conflict if it may have been lost.
     result<void> renew() const { return detail::outcome(distkv_job_renew(handle())); }
     future<void> renew_async() const { return {distkv_job_renew_async(handle()), detail::take_nothing}; }
@@ -69,6 +86,8 @@ public:
     distkv_job *handle() const noexcept { return handle_.get(); }
 
 private:
+    friend detail::job_runner;
+
     static std::string_view view(distkv_slice from) noexcept
     {
         return {reinterpret_cast<const char *>(from.data), from.len};

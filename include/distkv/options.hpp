@@ -126,6 +126,32 @@ struct claim_options {
     bool manual_renewal = false;
 };
 
+/// The delays between the attempts of a job, for queue::claim_with.
+struct backoff_options {
+    /// The delay after the first failure; none by default. It doubles with each attempt, and jitter takes off up to half.
+    std::optional<std::chrono::milliseconds> backoff = {};
+    /// The delay at which the doubling stops: 10 minutes by default.
+    std::optional<std::chrono::milliseconds> max_backoff = {};
+};
+
+/// The options of queue::work and client::work.
+struct worker_options {
+    /// How many handlers run at once, each on its own thread: 1 to 4,096, and 1 by default.
+    std::optional<std::uint32_t> concurrency = {};
+    /// How long a claim outlasts a worker that has crashed: 30 s by default, and at least 100 ms.
+    std::optional<std::chrono::milliseconds> ttl = {};
+    /// A job that has failed this often, 25 by default, goes to the dead-letter list.
+    std::optional<std::uint32_t> max_attempts = {};
+    /// The delay after the first failure: 1 s by default. It doubles with each attempt, and jitter takes off up to half.
+    std::optional<std::chrono::milliseconds> backoff = {};
+    /// The delay at which the doubling stops: 10 minutes by default.
+    std::optional<std::chrono::milliseconds> max_backoff = {};
+    /// An attempt fails if its handler takes longer: 30 minutes by default.
+    std::optional<std::chrono::milliseconds> time_limit = {};
+    /// How long running handlers get after a stop, before their jobs are released: 10 s by default.
+    std::optional<std::chrono::milliseconds> stop_timeout = {};
+};
+
 /// The options of client::lease_with.
 struct lease_options {
     /// How long it lasts without renewal.

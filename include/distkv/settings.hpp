@@ -105,6 +105,21 @@ public:
         set(distkv_options_set_max_attempts, options.max_attempts);
         flag(distkv_options_set_manual_renewal, options.manual_renewal);
     }
+    settings(const claim_options &options, const backoff_options &delays) : settings(options)
+    {
+        duration(distkv_options_set_backoff_ms, delays.backoff);
+        duration(distkv_options_set_max_backoff_ms, delays.max_backoff);
+    }
+    settings(const worker_options &options)
+    {
+        set(distkv_options_set_concurrency, options.concurrency);
+        set(distkv_options_set_max_attempts, options.max_attempts);
+        duration(distkv_options_set_ttl_ms, options.ttl);
+        duration(distkv_options_set_backoff_ms, options.backoff);
+        duration(distkv_options_set_max_backoff_ms, options.max_backoff);
+        duration(distkv_options_set_time_limit_ms, options.time_limit);
+        duration(distkv_options_set_stop_timeout_ms, options.stop_timeout);
+    }
     settings(const lease_options &options)
     {
         within(options.timeout);
@@ -230,6 +245,12 @@ private:
     {
         if (value) {
             tell(apply, *value);
+        }
+    }
+    void duration(setter<std::uint64_t> apply, const std::optional<std::chrono::milliseconds> &value)
+    {
+        if (value) {
+            tell(apply, to_ttl(*value));
         }
     }
     void flag(setter<bool> apply, bool value)

@@ -185,6 +185,11 @@ pub(crate) fn text_if_any(from: *const c_char, name: &'static str) -> Result<Opt
     if from.is_null() { Ok(None) } else { text(from, name).map(Some) }
 }
 
+/// A copy of the caller's NUL-terminated text, with invalid UTF-8 replaced. Null is empty.
+pub(crate) fn lossy_text(from: *const c_char) -> String {
+    terminated(from).unwrap_or_default().to_string_lossy().into_owned()
+}
+
 /// A copy of the caller's NUL-terminated path, which may be any bytes.
 ///
 /// # Errors

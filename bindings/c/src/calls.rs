@@ -215,6 +215,55 @@ pub extern "C" fn distkv_client_delete_prefix_keeping_locks_async(
     distkv_future::begin(start, |count| Ok(Count(count)))
 }
 
+/// Deletes the keys with a prefix, except those of locks, elections and queues, and returns their number. It is
+/// not atomic. The timeout applies to each page.
+///
+/// An empty prefix fails with DISTKV_INVALID_ARGUMENT unless `allow_all` is set. Since API version 13.
+///
+/// @param prefix At most 16 KiB. Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param count Receives the result, 0 on failure. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_delete_prefix_keeping_locks_and_jobs(
+    client: *const distkv_client,
+    prefix: distkv_slice,
+    allow_all: bool,
+    options: *const distkv_options,
+    count: *mut u64,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let prefix = bytes::copy(prefix, "prefix", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.delete_prefix_keeping_locks_and_jobs(prefix, allow_all, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(count, 0);
+        out.set(guard::wait(start)?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_delete_prefix_keeping_locks_and_jobs, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_delete_prefix_keeping_locks_and_jobs_async(
+    client: *const distkv_client,
+    prefix: distkv_slice,
+    allow_all: bool,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let prefix = bytes::copy(prefix, "prefix", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.delete_prefix_keeping_locks_and_jobs(prefix, allow_all, options))
+    };
+    distkv_future::begin(start, |count| Ok(Count(count)))
+}
+
 /// Keeps the keys that share `prefix` and their next `segments` segments in one partition. The prefix's last byte
 /// separates segments: with "user/" and 1, everything under "user/7/" is a group. A scan, count, watch or
 /// transaction within a group involves only its partition. The rule is permanent, and repeating it succeeds. For
@@ -361,6 +410,180 @@ pub extern "C" fn distkv_client_enqueue_async(
     distkv_future::begin(start, Ok)
 }
 
+/// Adds jobs to a queue atomically and in order, and returns their ids.
+///
+/// DISTKV_TOO_LARGE above 5,000 jobs or 16 MiB; otherwise it fails as distkv_client_enqueue does. Since API
+/// version 13.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param values An array of `count` values; may be NULL if that is 0. Borrowed for the call.
+/// @param delay_ms In milliseconds; 0 for none.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param ids Receives the result as JSON, [string], in UTF-8 and not NUL-terminated; NULL on failure. Free it
+/// with distkv_bytes_free. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_enqueue_many(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    values: *const distkv_slice,
+    count: usize,
+    delay_ms: u64,
+    options: *const distkv_options,
+    ids: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let values = crate::many::VALUES_TO_PUT.copy(values, count)?;
+        let delay = std::time::Duration::from_millis(delay_ms);
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.enqueue_many(queue, values, delay, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(ids, ptr::null_mut());
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_enqueue_many, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_enqueue_many_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    values: *const distkv_slice,
+    count: usize,
+    delay_ms: u64,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let values = crate::many::VALUES_TO_PUT.copy(values, count)?;
+        let delay = std::time::Duration::from_millis(delay_ms);
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.enqueue_many(queue, values, delay, options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
+/// Adds a job, unless the queue got one with the same `key` within that job's window. Returns the id of either,
+/// so the call can be repeated after a timeout. The window starts when the job is added, and goes on when it is
+/// done.
+///
+/// DISTKV_INVALID_ARGUMENT for a key that is empty or above 1,024 bytes; otherwise it fails as
+/// distkv_client_enqueue does. Since API version 13.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param value Any bytes. Borrowed for the call.
+/// @param key 1 to 1,024 bytes. Borrowed for the call.
+/// @param window_ms In milliseconds. The other languages default to 600000 (10 minutes).
+/// @param delay_ms In milliseconds; 0 for none.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param id Receives the result, in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+/// distkv_bytes_free. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_enqueue_once(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    value: distkv_slice,
+    key: distkv_slice,
+    window_ms: u64,
+    delay_ms: u64,
+    options: *const distkv_options,
+    id: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let value = bytes::copy(value, "value", api::limits::VALUE_BYTES)?;
+        let key = bytes::copy(key, "key", api::limits::KEY_BYTES)?;
+        let window = std::time::Duration::from_millis(window_ms);
+        let delay = std::time::Duration::from_millis(delay_ms);
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.enqueue_once(queue, value, key, window, delay, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(id, ptr::null_mut());
+        let result = guard::wait(start)?.into();
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_enqueue_once, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_get_text returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_enqueue_once_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    value: distkv_slice,
+    key: distkv_slice,
+    window_ms: u64,
+    delay_ms: u64,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let value = bytes::copy(value, "value", api::limits::VALUE_BYTES)?;
+        let key = bytes::copy(key, "key", api::limits::KEY_BYTES)?;
+        let window = std::time::Duration::from_millis(window_ms);
+        let delay = std::time::Duration::from_millis(delay_ms);
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.enqueue_once(queue, value, key, window, delay, options))
+    };
+    distkv_future::begin(start, Ok)
+}
+
+/// Lists the queues that have jobs, sorted by name. The timeout applies to each request. Since API version 13.
+///
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param json Receives the result as JSON, [{"name": [byte values], "stats": {"ready", "delayed", "claimed",
+/// "dead", "oldest_age_ms"}}] (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure.
+/// Free it with distkv_bytes_free.
+/// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_queues_json(
+    client: *const distkv_client,
+    options: *const distkv_options,
+    json: *mut *mut distkv_bytes,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.queues(options))
+    };
+    guard::call(|| {
+        let out = Out::required(json, "json", ptr::null_mut())?;
+        let result = convert::json(guard::wait(start)?)?;
+        out.set_with(|| handles::give(distkv_bytes::new(result)));
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_queues_json, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_get_json returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_queues_json_async(
+    client: *const distkv_client,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let options = distkv_options::for_call(options);
+        Ok(client.queues(options))
+    };
+    distkv_future::begin(start, convert::json)
+}
+
 /// Counts the jobs of a queue, at a cost that does not depend on their number. Since API version 11.
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
@@ -412,8 +635,9 @@ pub extern "C" fn distkv_client_queue_stats_json_async(
 ///
 /// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
 /// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
-/// @param json Receives the result as JSON, [{"id", "value": [byte values], "attempts"}] (later versions may add
-/// fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with distkv_bytes_free.
+/// @param json Receives the result as JSON, [{"id", "value": [byte values], "attempts", "error", "died_at_ms"}]
+/// (later versions may add fields), in UTF-8 and not NUL-terminated; NULL on failure. Free it with
+/// distkv_bytes_free.
 /// @return NULL, or an error named above or at distkv_client_get. Thread-safe.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_client_dead_jobs_json(
@@ -506,6 +730,51 @@ pub extern "C" fn distkv_client_requeue_job_async(
         Ok(client.requeue_job(queue, id, options))
     };
     distkv_future::begin(start, Ok)
+}
+
+/// Requeues all jobs of a queue's dead-letter list, oldest first, and returns their number. It is not atomic.
+/// Since API version 13.
+///
+/// @param queue The name of the queue: 1 to 200 bytes, without "/". Borrowed for the call.
+/// @param options Call options (timeout), NULL for the client's defaults. Read during the call only.
+/// @param count Receives the result, 0 on failure. May be NULL.
+/// @return NULL, or an error named above or at distkv_client_put. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_requeue_dead_jobs(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    options: *const distkv_options,
+    count: *mut u64,
+) -> *mut distkv_error {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.requeue_dead_jobs(queue, options))
+    };
+    guard::call(|| {
+        let out = Out::optional(count, 0);
+        out.set(guard::wait(start)?);
+        Ok(())
+    })
+}
+
+/// Asynchronous form of distkv_client_requeue_dead_jobs, with the same arguments. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_get_count returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_client_requeue_dead_jobs_async(
+    client: *const distkv_client,
+    queue: distkv_slice,
+    options: *const distkv_options,
+) -> *mut distkv_future {
+    let start = || {
+        let client = distkv_client::get(client)?;
+        let queue = bytes::copy(queue, "queue", api::limits::KEY_BYTES)?;
+        let options = distkv_options::for_plain_write(options)?;
+        Ok(client.requeue_dead_jobs(queue, options))
+    };
+    distkv_future::begin(start, |count| Ok(Count(count)))
 }
 
 /// Deletes a job, whether it is ready, delayed, claimed or dead. Returns whether it existed. Since API version

@@ -65,6 +65,10 @@ impl distkv_error {
         let code = c_int::try_from(error.kind().code()).unwrap_or(DISTKV_INTERNAL);
         distkv_error { error, code, message }
     }
+
+    pub(crate) fn text(&self) -> String {
+        self.message.to_string_lossy().into_owned()
+    }
 }
 
 impl From<Error> for distkv_error {
@@ -73,8 +77,8 @@ impl From<Error> for distkv_error {
     }
 }
 
-/// Creates an application error for a distkv_transaction_body to return. It is neither retryable nor maybe
-/// applied. Since API version 4.
+/// Creates an application error for a distkv_transaction_body or distkv_worker_handler to return. It is neither
+/// retryable nor maybe applied. Since API version 4.
 ///
 /// @param code    A negative number. The library never uses those.
 /// @param message UTF-8, NUL-terminated. Copied.

@@ -1,7 +1,9 @@
 //! `distkv_job`: exports to claim and end the jobs of a queue. The other calls on queues are generated.
 #![allow(unsafe_code, reason = "exports are `no_mangle`")]
 
+use std::ffi::c_char;
 use std::ptr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvcore::api::limits::{KEY_BYTES, VALUE_BYTES};
@@ -20,16 +22,21 @@ use crate::{bytes, guard, handles, lease};
 /// acknowledged retries it. May be used from any number of threads at once.
 pub struct distkv_job {
     job: Slot<Job>,
+    queue: Bytes,
     id: Bytes,
     value: Bytes,
     attempts: u32,
 }
 
 impl distkv_job {
-    fn if_claimed(job: Option<Job>) -> Result<Option<distkv_job>> {
-        let Some(job) = job else { return Ok(None) };
+    pub(crate) fn new(job: Job) -> Result<distkv_job> {
+        let queue = Bytes::copy_from_slice(job.queue());
         let (id, value, attempts) = (job.id().into(), job.value().clone(), job.attempts());
-        Ok(Some(distkv_job { job: Slot::new("job", job)?, id, value, attempts }))
+        Ok(distkv_job { job: Slot::new("job", job)?, queue, id, value, attempts })
+    }
+
+    fn if_claimed(job: Option<Job>) -> Result<Option<distkv_job>> {
+        job.map(distkv_job::new).transpose()
     }
 
     fn get(job: *const distkv_job) -> Result<Job> {
@@ -52,8 +59,8 @@ fn field<T: Copy>(job: *const distkv_job, none: T, read: fn(&distkv_job) -> T) -
     guard::answer(none, || handles::look_if_any(job, |job| job.map_or(none, read)))
 }
 
-/// Claim: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
-/// Default: 5. Since API version 11.
+/// Claim or worker: a job that was claimed this often and not acknowledged goes to the dead-letter list. At least 1.
+/// Default: 5 for a claim, 25 for a worker. Since API version 11.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
@@ -62,7 +69,8 @@ pub extern "C" fn distkv_options_set_max_attempts(
     attempts: u32,
 ) -> *mut distkv_error {
     set(options, |options| {
-        options.max_attempts = Some(attempts);
+        options.claim.max_attempts = attempts;
+        options.worker.max_attempts = attempts;
         Ok(())
     })
 }
@@ -72,7 +80,8 @@ pub extern "C" fn distkv_options_set_max_attempts(
 /// @param queue   The name of the queue. Borrowed for the call.
 /// @param ttl_ms  How long the claim lasts without renewal, in milliseconds; at least 100.
 /// @param wait_ms Maximum wait in milliseconds; 0 for no limit. A ready job is claimed however short the wait is.
-/// @param options Options (max attempts, manual renewal), NULL for the defaults. Read during the call only.
+/// @param options Options (max attempts, backoff, max backoff, manual renewal), NULL for the defaults.
+///                Read during the call only.
 /// @param job     Receives the job; NULL if there was none in time, which is not an error, and on failure. Free it
 ///                with distkv_job_free, before the client.
 /// @return As distkv_client_enqueue.
@@ -86,7 +95,8 @@ pub extern "C" fn distkv_client_claim(
     job: *mut *mut distkv_job,
 ) -> *mut distkv_error {
     output(job, &|| {
-        distkv_job::if_claimed(guard::wait(|| claim(client, queue, ttl_ms, wait_ms, options))?)
+        let start = || claim(client, queue, ttl_ms, wait_ms, options, Some(thread_id()));
+        distkv_job::if_claimed(guard::wait(start)?)
     })
 }
 
@@ -102,7 +112,17 @@ pub extern "C" fn distkv_client_claim_async(
     wait_ms: u32,
     options: *const distkv_options,
 ) -> *mut distkv_future {
-    distkv_future::begin(|| claim(client, queue, ttl_ms, wait_ms, options), distkv_job::if_claimed)
+    distkv_future::begin(
+        || claim(client, queue, ttl_ms, wait_ms, options, None),
+        distkv_job::if_claimed,
+    )
+}
+
+/// `std::thread::current` would allocate a handle that leak checkers report on the main thread.
+fn thread_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    thread_local!(static ID: u64 = NEXT.fetch_add(1, Ordering::Relaxed));
+    ID.with(|id| *id)
 }
 
 fn claim(
@@ -111,19 +131,21 @@ fn claim(
     ttl_ms: u64,
     wait_ms: u32,
     given: *const distkv_options,
+    consumer: Option<u64>,
 ) -> Result<Op<Option<Job>>> {
     let client = distkv_client::get(client)?;
-    let mut options = ClaimOptions::default();
+    let mut options = handles::look_if_any(given, |given| {
+        given.map_or_else(ClaimOptions::default, |given| given.claim)
+    });
     options.ttl = Duration::from_millis(ttl_ms);
     options.wait = future::limit(wait_ms);
     options.manual_renewal = distkv_options::for_lock(given).manual_renewal;
-    options.max_attempts =
-        handles::look_if_any(given, |given| given?.max_attempts).unwrap_or(options.max_attempts);
+    options.consumer = consumer;
     Ok(client.claim(bytes::copy(queue, "queue", KEY_BYTES)?, options))
 }
 
 /// Takes the result of distkv_client_claim_async. Blocks until the future is complete. A job that is never taken is
-/// retried when the future is freed. Since API version 11.
+/// released when the future is freed, without using up an attempt. Since API version 11.
 ///
 /// @param job Receives the job; NULL if there was none in time, and on failure. Free it with distkv_job_free.
 /// @return As distkv_client_claim; DISTKV_INVALID_ARGUMENT also as in distkv_future_get_revision.
@@ -140,6 +162,13 @@ pub extern "C" fn distkv_future_get_job(
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_job_id(job: *const distkv_job) -> distkv_slice {
     field(job, distkv_slice::nothing(), |job| distkv_slice::lent(&job.id))
+}
+
+/// Returns the name of a job's queue. Borrowed, not NUL-terminated, and valid until distkv_job_free. Empty if `job` is
+/// NULL. Thread-safe. Since API version 13.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_queue(job: *const distkv_job) -> distkv_slice {
+    field(job, distkv_slice::nothing(), |job| distkv_slice::lent(&job.queue))
 }
 
 /// Returns the value of a job. Borrowed, and valid until distkv_job_free. Empty if `job` is NULL. Thread-safe. Since
@@ -190,6 +219,47 @@ pub extern "C" fn distkv_job_retry_async(
     delay_ms: u64,
 ) -> *mut distkv_future {
     distkv_future::begin(|| Ok(distkv_job::get(job)?.retry(Duration::from_millis(delay_ms))), Ok)
+}
+
+/// As distkv_job_retry, with the claim's backoff as the delay. Since API version 13.
+///
+/// @param error The text that the dead-letter list keeps after the last attempt, cut to 1,000 bytes. NUL-terminated;
+///              invalid UTF-8 is replaced. May be NULL. Borrowed for the call.
+/// @return As distkv_job_ack.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_fail(
+    job: *const distkv_job,
+    error: *const c_char,
+) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.fail(bytes::lossy_text(error)))))
+}
+
+/// Asynchronous form of distkv_job_fail. The job may be freed before the future completes. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_fail_async(
+    job: *const distkv_job,
+    error: *const c_char,
+) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_job::get(job)?.fail(bytes::lossy_text(error))), Ok)
+}
+
+/// Returns a job to the end of its queue, without using up an attempt. The handle must still be freed. Since API
+/// version 13.
+///
+/// @return As distkv_job_ack.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_release(job: *const distkv_job) -> *mut distkv_error {
+    guard::call(|| guard::wait(|| Ok(distkv_job::get(job)?.release())))
+}
+
+/// Asynchronous form of distkv_job_release. The job may be freed before the future completes. Since API version 13.
+///
+/// @return A future, never NULL; distkv_future_error returns its result. Thread-safe.
+#[unsafe(no_mangle)]
+pub extern "C" fn distkv_job_release_async(job: *const distkv_job) -> *mut distkv_future {
+    distkv_future::begin(|| Ok(distkv_job::get(job)?.release()), Ok)
 }
 
 /// Restarts the TTL of a claim; see distkv_options_set_manual_renewal. Since API version 11.

@@ -71,6 +71,9 @@ pub mod lock_options;
 
 pub mod job;
 
+pub mod worker;
+pub mod worker_options;
+
 #[cfg(test)]
 #[allow(unsafe_code)]
 mod administration_test;

@@ -29,7 +29,7 @@ const KEYS_TO_PUT: Array = Array {
     bytes: KEY_BYTES,
     bytes_in_all: BATCH_BYTES,
 };
-const VALUES_TO_PUT: Array = Array {
+pub(crate) const VALUES_TO_PUT: Array = Array {
     name: "values",
     one: "value",
     most: BATCH_OPERATIONS,

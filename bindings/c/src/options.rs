@@ -6,8 +6,9 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use kvcore::api::{
-    CallOptions, Error, Expiry, Fence, Kind, LeaseId, LockOptions, NodeOptions, Rescale, Result,
-    Retune, ScanOptions, Setting, SettingScope, SettingType, Settings, TtlOptions, WatchOptions,
+    CallOptions, ClaimOptions, Error, Expiry, Fence, Kind, LeaseId, LockOptions, NodeOptions,
+    Rescale, Result, Retune, ScanOptions, Setting, SettingScope, SettingType, Settings, TtlOptions,
+    WatchOptions, WorkerOptions,
 };
 
 use crate::error::distkv_error;
@@ -26,7 +27,8 @@ pub struct distkv_options {
     pub(crate) call: CallOptions,
     pub(crate) scan: ScanOptions,
     pub(crate) lock: LockOptions,
-    pub(crate) max_attempts: Option<u32>,
+    pub(crate) claim: ClaimOptions,
+    pub(crate) worker: WorkerOptions,
     pub(crate) watch: WatchOptions,
     pub(crate) ttl: Option<Duration>,
     pub(crate) lease: Option<LeaseId>,

@@ -21,6 +21,8 @@ use crate::{bytes, guard};
 /// sets the TTL only if the key has no expiry. Other calls that write values return
 /// DISTKV_INVALID_ARGUMENT. Default: the key does not expire, even if it had a TTL before. Since API version 5.
 ///
+/// Worker: how long a claim outlasts a worker that has crashed; at least 100. Default: 30 s.
+///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. For one thread at a time.
 #[unsafe(no_mangle)]
 pub extern "C" fn distkv_options_set_ttl_ms(

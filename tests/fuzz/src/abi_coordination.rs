@@ -2,21 +2,37 @@
 //!
 //! Each handle is freed within its step and each wait has a short limit, so that no later step waits for ever.
 
+use std::ffi::c_void;
 use std::ptr;
+use std::sync::atomic::AtomicPtr;
+use std::time::Duration;
 
+use distkv_abi::bytes::distkv_slice;
 use distkv_abi::calls::*;
 use distkv_abi::election::*;
-use distkv_abi::error::DISTKV_OK;
+use distkv_abi::error::{DISTKV_OK, distkv_error, distkv_error_new};
 use distkv_abi::event::*;
 use distkv_abi::job::*;
 use distkv_abi::lease::*;
 use distkv_abi::lock::*;
 use distkv_abi::ttl::*;
 use distkv_abi::watch::*;
+use distkv_abi::worker::*;
+use distkv_abi::worker_options::*;
 
 use super::{Handles, code, keep, pick};
 use crate::Input;
-use crate::arguments::slice;
+use crate::arguments::{Keys, slice, text};
+
+/// Ends a job in a way that its value chooses.
+extern "C" fn handle_job(job: *const distkv_job, _: *mut c_void) -> *mut distkv_error {
+    match distkv_job_value(job).len % 4 {
+        0 => ptr::null_mut(),
+        1 => distkv_error_new(-1, c"failed".as_ptr()),
+        2 => distkv_job_release(job),
+        _ => distkv_job_ack(job),
+    }
+}
 
 impl Handles {
     pub(super) fn coordinate(&mut self, input: &mut Input<'_>) {
@@ -96,21 +112,69 @@ impl Handles {
         let delay_ms = if input.flag() { input.number() } else { 0 };
         code(distkv_client_enqueue(client, name, slice(input), delay_ms, options, ptr::null_mut()));
         code(distkv_options_set_max_attempts(options, input.byte().into()));
+        code(distkv_options_set_backoff_ms(options, input.number()));
+        code(distkv_options_set_max_backoff_ms(options, input.number()));
+        // Seldom, because it takes milliseconds.
+        if input.byte() >= 240 {
+            return self.work(name, input);
+        }
         code(distkv_client_claim(client, name, input.number(), 1, options, &raw mut job));
         assert_eq!(job.is_null(), distkv_job_attempts(job) == 0);
+        assert_eq!(job.is_null(), distkv_job_queue(job).len == 0);
         for _ in 0..input.byte() % 8 {
             let id = if input.flag() { distkv_job_id(job) } else { slice(input) };
-            self.futures.push(match input.byte() % 7 {
+            self.futures.push(match input.byte() % 13 {
                 0 => distkv_job_ack_async(job),
                 1 => distkv_job_retry_async(job, input.number()),
                 2 => distkv_job_renew_async(job),
                 3 => distkv_client_requeue_job_async(client, name, id, options),
                 4 => distkv_client_delete_job_async(client, name, id, options),
                 5 => distkv_client_dead_jobs_json_async(client, name, input.byte().into(), options),
+                6 => distkv_job_release_async(job),
+                7 => distkv_job_fail_async(
+                    job,
+                    text(input).as_ref().map_or(ptr::null(), |it| it.as_ptr()),
+                ),
+                8 => distkv_client_requeue_dead_jobs_async(client, name, options),
+                9 => distkv_client_queues_json_async(client, options),
+                10 => {
+                    let values = Keys::new(input);
+                    let (first, count) = (values.first(), values.count);
+                    distkv_client_enqueue_many_async(client, name, first, count, delay_ms, options)
+                }
+                11 => distkv_client_enqueue_once_async(
+                    client,
+                    name,
+                    slice(input),
+                    id,
+                    input.number(),
+                    delay_ms,
+                    options,
+                ),
                 _ => distkv_client_queue_stats_json_async(client, name, options),
             });
         }
         distkv_job_free(job);
+    }
+
+    fn work(&mut self, name: distkv_slice, input: &mut Input<'_>) {
+        let (client, options) = (pick(&self.clients, input), pick(&self.options, input));
+        code(distkv_options_set_concurrency(options, (input.byte() % 4).into()));
+        code(distkv_options_set_time_limit_ms(options, input.number()));
+        code(distkv_options_set_stop_timeout_ms(options, input.number()));
+        let (queues, count) = ([name, slice(input)], usize::from(input.byte() % 3));
+        let stop = if input.flag() { distkv_worker_stop } else { distkv_worker_stop_now };
+        let worker = distkv_worker_new();
+        let shared = AtomicPtr::new(worker);
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                std::thread::sleep(Duration::from_millis(5));
+                stop(shared.into_inner());
+            });
+            let (first, none) = (queues.as_ptr(), ptr::null_mut());
+            code(distkv_worker_run(worker, client, first, count, options, Some(handle_job), none));
+        });
+        distkv_worker_free(worker);
     }
 
     fn watch(&mut self, input: &mut Input<'_>) {

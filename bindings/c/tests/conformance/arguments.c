@@ -40,6 +40,20 @@ distkv_slice bytes(struct call *call, const char *name)
     return slice(call, argument(call, name));
 }
 
+const distkv_slice *byte_list(struct call *call, const char *name, size_t *count)
+{
+    const cJSON *list = argument(call, name);
+    *count = (size_t)cJSON_GetArraySize(list);
+    distkv_slice *found = slices(call, list, -1);
+    struct data *all = realloc(call->data, (call->data_count + 1) * sizeof *all);
+    if (all == NULL) {
+        abort();
+    }
+    call->data = all;
+    call->data[call->data_count++] = (struct data){(uint8_t *)found, *count * sizeof *found};
+    return found;
+}
+
 const char *text(struct call *call, const char *name)
 {
     const cJSON *value = argument(call, name);
@@ -86,6 +100,11 @@ static const struct {
     {.name = "label", .text = distkv_options_set_label},
     {.name = "manual_renewal", .flag = distkv_options_set_manual_renewal},
     {.name = "max_attempts", .u32 = distkv_options_set_max_attempts},
+    {.name = "backoff_ms", .u64 = distkv_options_set_backoff_ms},
+    {.name = "max_backoff_ms", .u64 = distkv_options_set_max_backoff_ms},
+    {.name = "concurrency", .u32 = distkv_options_set_concurrency},
+    {.name = "time_limit_ms", .u64 = distkv_options_set_time_limit_ms},
+    {.name = "stop_timeout_ms", .u64 = distkv_options_set_stop_timeout_ms},
     {.name = "prefix", .slice = distkv_options_set_prefix},
     {.name = "start", .slice = distkv_options_set_start},
     {.name = "end", .slice = distkv_options_set_end},

@@ -142,10 +142,11 @@ void claim(struct call *call)
         call->error = distkv_client_claim(call->client, queue, ttl, wait, call->options, &job);
     }
     if (job != NULL) {
-        distkv_slice id = distkv_job_id(job), value = distkv_job_value(job);
+        distkv_slice id = distkv_job_id(job), value = distkv_job_value(job), from = distkv_job_queue(job);
         call->value = cJSON_CreateObject();
         cJSON_AddItemToObject(call->value, "id", shown(id.data, id.len));
         cJSON_AddItemToObject(call->value, "value", shown(value.data, value.len));
+        cJSON_AddItemToObject(call->value, "queue", shown(from.data, from.len));
         cJSON_AddNumberToObject(call->value, "attempts", distkv_job_attempts(job));
         keep_handle(call, handle, (struct handle){.job = job});
     }
@@ -165,6 +166,23 @@ void retry(struct call *call)
     uint64_t delay_ms = (uint64_t)integer_or(call, "delay_ms", 0);
     if (ready(call)) {
         call->error = distkv_job_retry(handle->job, delay_ms);
+    }
+}
+
+void release_job(struct call *call)
+{
+    const struct handle *handle = target(call, JOB);
+    if (ready(call)) {
+        call->error = distkv_job_release(handle->job);
+    }
+}
+
+void fail_job(struct call *call)
+{
+    const struct handle *handle = target(call, JOB);
+    const char *error = text(call, "error");
+    if (ready(call)) {
+        call->error = distkv_job_fail(handle->job, error);
     }
 }
 

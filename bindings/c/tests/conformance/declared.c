@@ -53,6 +53,19 @@ static void call_delete_prefix_keeping_locks(struct call *call)
     }
 }
 
+static void call_delete_prefix_keeping_locks_and_jobs(struct call *call)
+{
+    distkv_slice prefix = bytes(call, "prefix");
+    bool allow_all = cJSON_IsTrue(argument(call, "allow_all"));
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_delete_prefix_keeping_locks_and_jobs_async(call->client, prefix, allow_all, call->options), take_count);
+    } else if (ready(call)) {
+        uint64_t result;
+        call->error = distkv_client_delete_prefix_keeping_locks_and_jobs(call->client, prefix, allow_all, call->options, &result);
+        keep_count(call, result);
+    }
+}
+
 static void call_colocate(struct call *call)
 {
     distkv_slice prefix = bytes(call, "prefix");
@@ -86,6 +99,48 @@ static void call_enqueue(struct call *call)
         distkv_bytes *result;
         call->error = distkv_client_enqueue(call->client, queue, value, delay_ms, call->options, &result);
         keep_text(call, result);
+    }
+}
+
+static void call_enqueue_many(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    size_t count;
+    const distkv_slice *values = byte_list(call, "values", &count);
+    uint64_t delay_ms = (uint64_t)integer_or(call, "delay_ms", 0);
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_enqueue_many_async(call->client, queue, values, count, delay_ms, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_enqueue_many(call->client, queue, values, count, delay_ms, call->options, &result);
+        keep_json(call, result);
+    }
+}
+
+static void call_enqueue_once(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    distkv_slice value = bytes(call, "value");
+    distkv_slice key = bytes(call, "key");
+    uint64_t window_ms = (uint64_t)integer_or(call, "window_ms", 600000);
+    uint64_t delay_ms = (uint64_t)integer_or(call, "delay_ms", 0);
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_enqueue_once_async(call->client, queue, value, key, window_ms, delay_ms, call->options), take_text);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_enqueue_once(call->client, queue, value, key, window_ms, delay_ms, call->options, &result);
+        keep_text(call, result);
+    }
+}
+
+static void call_queues(struct call *call)
+{
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_queues_json_async(call->client, call->options), take_json);
+    } else if (ready(call)) {
+        distkv_bytes *result;
+        call->error = distkv_client_queues_json(call->client, call->options, &result);
+        keep_json(call, result);
     }
 }
 
@@ -124,6 +179,18 @@ static void call_requeue_job(struct call *call)
         bool result;
         call->error = distkv_client_requeue_job(call->client, queue, id, call->options, &result);
         keep_existed(call, result);
+    }
+}
+
+static void call_requeue_dead_jobs(struct call *call)
+{
+    distkv_slice queue = bytes(call, "queue");
+    if (ready(call) && call->begun) {
+        leave_to(call, distkv_client_requeue_dead_jobs_async(call->client, queue, call->options), take_count);
+    } else if (ready(call)) {
+        uint64_t result;
+        call->error = distkv_client_requeue_dead_jobs(call->client, queue, call->options, &result);
+        keep_count(call, result);
     }
 }
 
@@ -482,12 +549,17 @@ const struct verb declared_verbs[] = {
     {"count", CLIENT, call_count, true},
     {"delete_prefix", CLIENT, call_delete_prefix, true},
     {"delete_prefix_keeping_locks", CLIENT, call_delete_prefix_keeping_locks, true},
+    {"delete_prefix_keeping_locks_and_jobs", CLIENT, call_delete_prefix_keeping_locks_and_jobs, true},
     {"colocate", CLIENT, call_colocate, true},
     {"colocations", CLIENT, call_colocations, true},
     {"enqueue", CLIENT, call_enqueue, true},
+    {"enqueue_many", CLIENT, call_enqueue_many, true},
+    {"enqueue_once", CLIENT, call_enqueue_once, true},
+    {"queues", CLIENT, call_queues, true},
     {"queue_stats", CLIENT, call_queue_stats, true},
     {"dead_jobs", CLIENT, call_dead_jobs, true},
     {"requeue_job", CLIENT, call_requeue_job, true},
+    {"requeue_dead_jobs", CLIENT, call_requeue_dead_jobs, true},
     {"delete_job", CLIENT, call_delete_job, true},
     {"status", CLIENT, call_status, true},
     {"members", CLIENT, call_members, true},

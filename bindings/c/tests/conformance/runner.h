@@ -6,6 +6,7 @@
  *   calls.c       one call, from its verb to what it came to
  *   keys.c        the verbs for keys, made into calls of distkv.h
  *   transact.c    the `transact` operation
+ *   work.c        the `work` operation
  *   coordination.c  the operations for TTLs, leases, locks, elections, jobs and watches
  *   handles.c     the watches, leases, locks and jobs of a script, by name
  *   cluster.c     the verbs for nodes and clients
@@ -128,6 +129,7 @@ uint64_t number(struct call *call, const cJSON *value);
 /* Bytes in any of the forms that a script has for them. */
 distkv_slice bytes(struct call *call, const char *name);
 distkv_slice slice(struct call *call, const cJSON *value);
+const distkv_slice *byte_list(struct call *call, const char *name, size_t *count);
 int64_t integer_or(struct call *call, const char *name, int64_t otherwise);
 int permission_of(struct call *call, const char *name);
 /* Node ids or new nodes, separated by commas. */
@@ -154,6 +156,9 @@ cJSON *scanned(distkv_slice key, distkv_slice value, bool keys_only);
 
 /* transact.c */
 void transact(struct call *call);
+
+/* work.c */
+void work(struct call *call);
 
 /* handles.c */
 
@@ -191,6 +196,8 @@ void release(struct call *call);
 void claim(struct call *call);
 void ack(struct call *call);
 void retry(struct call *call);
+void release_job(struct call *call);
+void fail_job(struct call *call);
 void renew(struct call *call);
 void is_lost(struct call *call);
 void wait_lost(struct call *call);

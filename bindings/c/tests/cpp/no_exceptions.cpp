@@ -40,6 +40,17 @@ int main()
     CHECK(client.value().transact([](distkv::transaction &tx) { return tx.put("other", "value"); }).ok());
     CHECK(client.value().count().value() == 2);
 
+    // A failed result fails a job's attempt.
+    const auto queue = client.value().queue("mail");
+    const distkv::worker_stop stop;
+    distkv::worker_options options;
+    options.max_attempts = 1;
+    const auto handler = [&](const distkv::job &) {
+        stop.request();
+        return client.value().get("");
+    };
+    CHECK(queue.put("a").ok() && queue.work(handler, options, stop).ok() && queue.requeue_all().value() == 1);
+
     // In a child, the handles of its parent answer so.
     pid_t child = fork();
     CHECK(child >= 0);

@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include <distkv.hpp>
 
@@ -44,6 +45,29 @@ void jobs(const distkv::queue &queue)
     CHECK(claim(queue).value() == "b");
 }
 
+void attempts(const distkv::queue &queue)
+{
+    const std::string id = queue.put_once("a", "key").value();
+    CHECK(queue.put_once_async("b", "key").get().value() == id);
+    CHECK(queue.claim_async().wait_for(std::chrono::seconds(60))); // the job is never taken
+    claim(queue).release_async().get().value();
+    CHECK(claim(queue).attempts() == 1);
+    claim(queue).fail_async("not \xff UTF-8").get().value();
+    CHECK(queue.dead_json().value().find("not \xef\xbf\xbd UTF-8") != std::string::npos);
+    CHECK(queue.requeue_all_async().get().value() == 1);
+}
+
+void many(const distkv::queue &queue)
+{
+    CHECK(queue.put_many({}).value().empty());
+    const auto first = queue.put_many({"a", "b"}).value();
+    const auto second = queue.put_many_async(std::vector<std::string>{"c"}).get().value();
+    CHECK(first.size() == 2 && second.size() == 1);
+    for (const std::string &id : {first[0], first[1], second[0]}) {
+        CHECK(claim(queue).id() == id);
+    }
+}
+
 } // namespace
 
 int main()
@@ -53,6 +77,8 @@ try {
     const auto queue = client.queue("mail");
     const auto moved = std::move(client);
     jobs(queue);
+    attempts(moved.queue("attempts"));
+    many(moved.queue("many"));
 
     const distkv::job none(nullptr);
     CHECK(none.id().empty() && none.value().empty() && none.attempts() == 0 && none.is_lost());

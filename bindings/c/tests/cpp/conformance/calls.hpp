@@ -308,6 +308,14 @@ private:
                    [&] { return db.erase_prefix_keeping_locks_async(prefix, allow_all, options); }, same<std::uint64_t>);
             return true;
         }
+        if (verb_ == "delete_prefix_keeping_locks_and_jobs") {
+            const auto prefix = with_.argument<std::string>("prefix");
+            const bool allow_all = with_.value_or("allow_all", false);
+            const auto options = with_.timeout();
+            either([&] { return db.erase_prefix_keeping_locks_and_jobs(prefix, allow_all, options); },
+                   [&] { return db.erase_prefix_keeping_locks_and_jobs_async(prefix, allow_all, options); }, same<std::uint64_t>);
+            return true;
+        }
         if (verb_ == "colocate") {
             const auto prefix = with_.argument<std::string>("prefix");
             const auto segments = with_.value_or<std::uint32_t>("segments", 1);
@@ -331,6 +339,33 @@ private:
                    [&] { return db.enqueue_async(queue, value, delay, options); }, same<std::string>);
             return true;
         }
+        if (verb_ == "enqueue_many") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto owned = with_.argument<std::vector<std::string>>("values");
+            const std::vector<distkv::slice> values(owned.begin(), owned.end());
+            const auto delay = with_.value_or("delay_ms", std::chrono::milliseconds(0));
+            const auto options = with_.timeout();
+            either([&] { return db.enqueue_many(queue, values, delay, options); },
+                   [&] { return db.enqueue_many_async(queue, values, delay, options); }, report);
+            return true;
+        }
+        if (verb_ == "enqueue_once") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto value = with_.argument<std::string>("value");
+            const auto key = with_.argument<std::string>("key");
+            const auto window = with_.value_or("window_ms", std::chrono::milliseconds(600000));
+            const auto delay = with_.value_or("delay_ms", std::chrono::milliseconds(0));
+            const auto options = with_.timeout();
+            either([&] { return db.enqueue_once(queue, value, key, window, delay, options); },
+                   [&] { return db.enqueue_once_async(queue, value, key, window, delay, options); }, same<std::string>);
+            return true;
+        }
+        if (verb_ == "queues") {
+            const auto options = with_.timeout();
+            either([&] { return db.queues_json(options); },
+                   [&] { return db.queues_json_async(options); }, report);
+            return true;
+        }
         if (verb_ == "queue_stats") {
             const auto queue = with_.argument<std::string>("queue");
             const auto options = with_.timeout();
@@ -352,6 +387,13 @@ private:
             const auto options = with_.timeout();
             either([&] { return db.requeue_job(queue, id, options); },
                    [&] { return db.requeue_job_async(queue, id, options); }, same<bool>);
+            return true;
+        }
+        if (verb_ == "requeue_dead_jobs") {
+            const auto queue = with_.argument<std::string>("queue");
+            const auto options = with_.timeout();
+            either([&] { return db.requeue_dead_jobs(queue, options); },
+                   [&] { return db.requeue_dead_jobs_async(queue, options); }, same<std::uint64_t>);
             return true;
         }
         if (verb_ == "delete_job") {

@@ -6,9 +6,13 @@
 #include <chrono>
 #include <cstddef>
 #include <map>
+#include <mutex>
 #include <optional>
+#include <set>
+#include <stdexcept>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include <distkv.hpp>
 
@@ -41,6 +45,9 @@ public:
             {"claim", &coordination::claim},
             {"ack", &coordination::ack},
             {"retry", &coordination::retry},
+            {"release_job", &coordination::release_job},
+            {"fail_job", &coordination::fail_job},
+            {"work", &coordination::work},
             {"renew", &coordination::renew},
             {"is_lost", &coordination::is_lost},
             {"wait_lost", &coordination::wait_lost},
@@ -153,12 +160,16 @@ private:
         with_.read("ttl_ms", options.ttl);
         with_.read("max_attempts", options.max_attempts);
         with_.read("manual_renewal", options.manual_renewal);
+        distkv::backoff_options delays;
+        with_.read("backoff_ms", delays.backoff);
+        with_.read("max_backoff_ms", delays.max_backoff);
         const auto name = text("queue"), kept_as = handle();
-        auto job = client_.queue(name).claim(options).value();
+        auto job = client_.queue(name).claim_with(options, delays).value();
         if (!job) {
             return nullptr;
         }
         json claimed = {{"id", job->id()}, {"value", std::string(job->value())}, {"attempts", job->attempts()}};
+        claimed["queue"] = std::string(job->queue());
         handles_.keep(kept_as, std::move(*job));
         return claimed;
     }
@@ -172,6 +183,54 @@ private:
         const auto delay = with_.value_or("delay_ms", std::chrono::milliseconds(0));
         handles_.get<distkv::job>(handle()).retry(delay).value();
         return nullptr;
+    }
+    json release_job()
+    {
+        handles_.get<distkv::job>(handle()).release().value();
+        return nullptr;
+    }
+    json fail_job()
+    {
+        const auto error = text("error");
+        handles_.get<distkv::job>(handle()).fail(error).value();
+        return nullptr;
+    }
+    json work()
+    {
+        const auto queues = with_.argument<std::vector<std::string>>("queues");
+        const auto runs = with_.argument<std::size_t>("runs");
+        distkv::worker_options options;
+        with_.read("concurrency", options.concurrency);
+        with_.read("ttl_ms", options.ttl);
+        with_.read("max_attempts", options.max_attempts);
+        with_.read("backoff_ms", options.backoff);
+        with_.read("max_backoff_ms", options.max_backoff);
+        with_.read("time_limit_ms", options.time_limit);
+        with_.read("stop_timeout_ms", options.stop_timeout);
+        with_.all_read();
+        const distkv::worker_stop stop;
+        std::mutex mutex;
+        std::multiset<std::string> records;
+        const auto handler = [&](const distkv::job &job) {
+            const std::string value(job.value());
+            {
+                const std::lock_guard<std::mutex> held(mutex);
+                records.insert(std::string(job.queue()) + " " + value + " " + std::to_string(job.attempts()));
+                if (records.size() == runs) {
+                    stop.request();
+                }
+            }
+            if (value == "fail" || (value == "flaky" && job.attempts() == 1)) {
+                throw std::runtime_error("boom");
+            }
+            if (value == "ack") {
+                client_.transact([&](distkv::transaction &tx) { return tx.ack(job); }).value();
+            } else if (value == "hang") {
+                job.wait_lost().value();
+            }
+        };
+        client_.work(queues, handler, options, stop).value();
+        return records;
     }
 
     template <class Use>
