@@ -26,7 +26,7 @@
 //! | Keys and counters | [`Db::get`], [`Db::put`], [`Db::scan`], [`Db::increment`] |
 //! | Atomic changes | [`Transaction`], [`Db::update`], [`Db::commit`] |
 //! | Coordination | [`Watch`], [`Lock`], [`Lease`], [`Db::campaign`] |
-//! | Background jobs | [`Queue`] |
+//! | Background jobs | [`Queue`], [`Queue::work`] |
 //! | Health, members, users, backups | [`Admin`] |
 //!
 //! # Async and blocking
@@ -80,6 +80,7 @@ mod scan;
 mod transaction;
 mod value;
 mod watch;
+mod worker;
 
 #[doc(inline)]
 pub use admin::Admin;
@@ -93,7 +94,7 @@ pub use json::{FromJson, Json};
 pub use kvcore::api as raw;
 pub use kvcore::api::{
     Bytes, Changed, Consistency, DeadJob, Entry, Error, Event, Fence, Kind, LeaseId, Pair, Prefer,
-    QueueStats, Result, Revision, SettingValue, Ttl, VERSION,
+    QueueInfo, QueueStats, Result, Revision, SettingValue, Ttl, VERSION,
 };
 pub use lease::Lease;
 pub use lock::Lock;

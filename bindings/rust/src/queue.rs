@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
-use kvcore::api::{self, Bytes, ClaimOptions, DeadJob, Error, QueueStats, Result};
+use kvcore::api::{
+    self, Bytes, ClaimOptions, DEDUP_WINDOW, DeadJob, Error, QueueInfo, QueueStats, Result,
+};
 
-use crate::call::{Call, Claim, Enqueue, EnqueueOptions, Pending};
+use crate::call::{
+    Call, Claim, Enqueue, EnqueueMany, EnqueueOnce, EnqueueOptions, OnceOptions, Pending,
+};
 use crate::db::Db;
 use crate::lazy::{Lazy, run};
 use crate::value::{IntoValue, copy};
 
 /// A queue. Each job is delivered at least once, to one consumer at a time, in the order in which jobs became ready. A
 /// retry, or a claim that is dropped just then, moves a job to the end.
+///
+/// Most services consume it with [`work`](Queue::work). A loop of your own looks like this:
 ///
 /// ```
 /// # use std::time::Duration;
@@ -40,12 +46,12 @@ use crate::value::{IntoValue, copy};
 #[derive(Clone, Debug)]
 #[must_use = "a queue need not be created"]
 pub struct Queue {
-    name: Bytes,
-    db: Db,
+    pub(crate) name: Bytes,
+    pub(crate) db: Db,
 }
 
 /// A claimed job, renewed in the background. Dropping the last clone without [`ack`](Job::ack) is a
-/// [`retry`](Job::retry) without delay.
+/// [`retry`](Job::retry) after the claim's [backoff](Claim::backoff), by default at once.
 ///
 /// To make its writes happen exactly once, acknowledge it in their transaction:
 ///
@@ -74,6 +80,11 @@ impl Db {
     pub fn queue(&self, name: impl AsRef<[u8]>) -> Queue {
         Queue { name: copy(name), db: self.clone() }
     }
+
+    /// Lists the queues that have jobs, sorted by name. The timeout applies to each request.
+    pub fn queues(&self) -> Call<Vec<QueueInfo>> {
+        Call(self.forward(|client, options| client.queues(options)))
+    }
 }
 
 impl Queue {
@@ -82,6 +93,25 @@ impl Queue {
         let value = value.into_value();
         Enqueue(Lazy::on(self, async move |Queue { name, db }, EnqueueOptions { delay, call }| {
             run(db.raw().enqueue(name, value?, delay, call)).await
+        }))
+    }
+
+    /// Adds up to 5,000 jobs and 16 MiB atomically and in order, and returns their ids.
+    pub fn put_many(&self, values: impl IntoIterator<Item = impl IntoValue>) -> EnqueueMany {
+        let values = values.into_iter().map(IntoValue::into_value).collect::<Result<_>>();
+        EnqueueMany(Lazy::on(self, async move |Queue { name, db }, options: EnqueueOptions| {
+            run(db.raw().enqueue_many(name, values?, options.delay, options.call)).await
+        }))
+    }
+
+    /// Adds a job, unless the queue got one with the same `key`, of 1 to 1,024 bytes, within that job's
+    /// [window](EnqueueOnce::window). Returns the id of either, so the call can be repeated after a timeout.
+    pub fn put_once(&self, value: impl IntoValue, key: impl AsRef<[u8]>) -> EnqueueOnce {
+        let (value, key) = (value.into_value(), copy(key));
+        EnqueueOnce(Lazy::on(self, async move |Queue { name, db }, options: OnceOptions| {
+            let EnqueueOptions { delay, call } = options.enqueue;
+            let window = options.window.unwrap_or(DEDUP_WINDOW);
+            run(db.raw().enqueue_once(name, value?, key, window, delay, call)).await
         }))
     }
 
@@ -120,6 +150,12 @@ impl Queue {
         Call(self.db.forward(|client, options| client.requeue_job(name, id, options)))
     }
 
+    /// Requeues all dead jobs, oldest first, and returns their number. It is not atomic.
+    pub fn requeue_all(&self) -> Call<u64> {
+        let name = self.name.clone();
+        Call(self.db.forward(|client, options| client.requeue_dead_jobs(name, options)))
+    }
+
     /// Deletes a job in any state, and returns whether it existed.
     pub fn delete(&self, id: impl Into<String>) -> Call<bool> {
         let (name, id) = (self.name.clone(), id.into());
@@ -128,11 +164,20 @@ impl Queue {
 
     async fn claim_with(self, options: ClaimOptions) -> Result<Option<Job>> {
         let job = run(self.db.raw().claim(self.name, options)).await?;
-        Ok(job.map(|job| Job { job, _db: self.db }))
+        Ok(job.map(|job| Job::new(job, self.db)))
     }
 }
 
 impl Job {
+    pub(crate) fn new(job: api::Job, db: Db) -> Job {
+        Job { job, _db: db }
+    }
+
+    /// The name of its queue.
+    pub fn queue(&self) -> &[u8] {
+        self.job.queue()
+    }
+
     /// Its id, which is the same in every attempt.
     pub fn id(&self) -> String {
         self.job.id()
@@ -156,6 +201,18 @@ impl Job {
     /// Returns the job to the end of its queue after `delay`. After its last attempt it goes to the dead-letter list.
     pub fn retry(&self, delay: Duration) -> Pending<()> {
         Pending(Lazy::on(self, async move |this, ()| run(this.job.retry(delay)).await))
+    }
+
+    /// As [`retry`](Job::retry), with the claim's [backoff](Claim::backoff) as the delay. After the last attempt the
+    /// dead-letter list keeps `error`.
+    pub fn fail(&self, error: impl std::fmt::Display) -> Pending<()> {
+        let error = format!("{error:#}");
+        Pending(Lazy::on(self, async move |this, ()| run(this.job.fail(error)).await))
+    }
+
+    /// Returns the job to the end of its queue, without using up an attempt.
+    pub fn release(&self) -> Pending<()> {
+        Pending(Lazy::on(self, async |this, ()| run(this.job.release()).await))
     }
 
     /// Restarts the TTL of the claim. Fails with [`Conflict`](crate::Kind::Conflict) if it may be lost.

@@ -66,10 +66,12 @@ impl Db {
     /// [`allow_all`](DeletePrefix::allow_all).
     pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> DeletePrefix {
         let prefix = copy(prefix);
-        DeletePrefix(self.forward(|client, Options { allow_all, keep_locks, call, .. }| {
-            match keep_locks {
-                true => client.delete_prefix_keeping_locks(prefix, allow_all, call),
-                false => client.delete_prefix(prefix, allow_all, call),
+        DeletePrefix(self.forward(|client, options: Options| {
+            let Options { allow_all, keep_locks, keep_jobs, call, .. } = options;
+            match (keep_jobs, keep_locks) {
+                (true, _) => client.delete_prefix_keeping_locks_and_jobs(prefix, allow_all, call),
+                (false, true) => client.delete_prefix_keeping_locks(prefix, allow_all, call),
+                (false, false) => client.delete_prefix(prefix, allow_all, call),
             }
         }))
     }

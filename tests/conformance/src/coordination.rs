@@ -116,15 +116,7 @@ pub enum Coordination {
         handle: String,
         count: usize,
     },
-    Claim {
-        handle: String,
-        queue: Data,
-        wait_ms: Option<u64>,
-        ttl_ms: Option<u64>,
-        max_attempts: Option<u32>,
-        #[serde(default)]
-        manual_renewal: bool,
-    },
+    Claim(Claiming),
     Ack {
         handle: String,
     },
@@ -133,9 +125,31 @@ pub enum Coordination {
         #[serde(default)]
         delay_ms: u64,
     },
+    ReleaseJob {
+        handle: String,
+    },
+    FailJob {
+        handle: String,
+        error: String,
+    },
     Unwatch {
         handle: String,
     },
+}
+
+/// The arguments of `claim`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Claiming {
+    handle: String,
+    queue: Data,
+    wait_ms: Option<u64>,
+    ttl_ms: Option<u64>,
+    max_attempts: Option<u32>,
+    #[serde(default)]
+    manual_renewal: bool,
+    backoff_ms: Option<u64>,
+    max_backoff_ms: Option<u64>,
 }
 
 /// The watches, leases, locks and jobs of one script, by name.
@@ -223,13 +237,23 @@ impl Handles {
         })
     }
 
-    fn keep_job<T: Into<Option<Job>> + Send + 'static>(&self, name: String, op: Claim<T>) -> Call {
+    fn keep_job<T: Into<Option<Job>> + Send + 'static>(
+        &self,
+        given: Claiming,
+        op: Claim<T>,
+    ) -> Call {
+        let op = op
+            .ms(given.ttl_ms, Claim::ttl)
+            .with(given.max_attempts, Claim::max_attempts)
+            .flag(given.manual_renewal, Claim::manual_renewal)
+            .ms(given.backoff_ms, Claim::backoff)
+            .ms(given.max_backoff_ms, Claim::max_backoff);
         let handles = self.clone();
         Call::of(op, move |job| {
             let Some(job) = job.into() else { return value(()) };
-            handles.named().jobs.insert(name, job.clone());
+            handles.named().jobs.insert(given.handle, job.clone());
             value(
-                json!({ "id": job.id(), "value": shown(job.value()), "attempts": job.attempts() }),
+                json!({ "id": job.id(), "queue": shown(job.queue()), "value": shown(job.value()), "attempts": job.attempts() }),
             )
         })
     }
@@ -275,15 +299,6 @@ fn lock_options<T>(
     call.ttl(Duration::from_millis(ttl_ms))
         .with(label, Acquire::label)
         .flag(manual, Acquire::manual_renewal)
-}
-
-fn claim_options<T>(
-    call: Claim<T>,
-    (ttl_ms, attempts, manual): (Option<u64>, Option<u32>, bool),
-) -> Claim<T> {
-    call.ms(ttl_ms, Claim::ttl)
-        .with(attempts, Claim::max_attempts)
-        .flag(manual, Claim::manual_renewal)
 }
 
 fn unknown(name: &str) -> Error {
@@ -395,17 +410,19 @@ impl Coordination {
             }
             Self::Observe { handle, name } => handles.keep_watch(handle, db.observe(name)),
             Self::Events { handle, count } => Call::blocking(move || shared.events(&handle, count)),
-            Self::Claim { handle, queue, wait_ms, ttl_ms, max_attempts, manual_renewal } => {
-                let (queue, options) = (db.queue(queue), (ttl_ms, max_attempts, manual_renewal));
-                match wait_ms.map(|wait| queue.try_claim().timeout(ms(wait))) {
-                    Some(claim) => handles.keep_job(handle, claim_options(claim, options)),
-                    None => handles.keep_job(handle, claim_options(queue.claim(), options)),
+            Self::Claim(given) => {
+                let queue = db.queue(&given.queue);
+                match given.wait_ms {
+                    Some(wait) => handles.keep_job(given, queue.try_claim().timeout(ms(wait))),
+                    None => handles.keep_job(given, queue.claim()),
                 }
             }
             Self::Ack { handle } => Call::of(handles.job(&handle)?.ack(), value),
             Self::Retry { handle, delay_ms } => {
                 Call::of(handles.job(&handle)?.retry(ms(delay_ms)), value)
             }
+            Self::ReleaseJob { handle } => Call::of(handles.job(&handle)?.release(), value),
+            Self::FailJob { handle, error } => Call::of(handles.job(&handle)?.fail(error), value),
             Self::Unwatch { handle } => {
                 handles.named().watches.remove(&handle);
                 Call::blocking(|| value(()))

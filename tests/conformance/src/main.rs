@@ -12,6 +12,7 @@ mod settings;
 mod stage;
 mod value;
 mod verb;
+mod worker;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -136,12 +136,14 @@ impl Stage {
             }
             "put" | "delete" | "ttl" | "set_ttl" | "lease" | "revoke" | "lock" | "try_lock"
             | "campaign" | "leader" | "release" | "renew" | "is_lost" | "wait_lost" | "watch"
-            | "observe" | "events" | "unwatch" | "claim" | "ack" | "retry" => {
+            | "observe" | "events" | "unwatch" | "claim" | "ack" | "retry" | "release_job"
+            | "fail_job" => {
                 let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
                 let verb: Coordination = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin(&client, &handles).unwrap_or_else(refused))
             }
-            "enqueue" | "queue_stats" | "dead_jobs" | "requeue_job" | "delete_job" => {
+            "enqueue" | "queue_stats" | "dead_jobs" | "requeue_job" | "delete_job"
+            | "enqueue_many" | "enqueue_once" | "queues" | "requeue_dead_jobs" | "work" => {
                 let client = self.clients.get(&step.on).ok_or_else(|| unknown(&step.on))?.clone();
                 let verb: OfQueue = verb(&step.call, arguments)?;
                 self.place(step, move || verb.begin(&client))

@@ -75,6 +75,7 @@ pub enum OfClient {
     },
     DeletePrefix(Deletion),
     DeletePrefixKeepingLocks(Deletion),
+    DeletePrefixKeepingLocksAndJobs(Deletion),
     Health {
         timeout_ms: Option<u64>,
     },
@@ -258,6 +259,9 @@ impl OfClient {
             OfClient::DeletePrefix(given) => Call::of(given.call(db), value),
             OfClient::DeletePrefixKeepingLocks(given) => {
                 Call::of(given.call(db).keep_locks(), value)
+            }
+            OfClient::DeletePrefixKeepingLocksAndJobs(given) => {
+                Call::of(given.call(db).keep_jobs(), value)
             }
             OfClient::Health { timeout_ms } => {
                 let report = db.admin().health_report().ms(timeout_ms, Timed::timeout);

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use kvcore::api::{CallOptions, ClaimOptions, LeaseOptions, LockOptions, WatchOptions};
+use futures::future::{BoxFuture, FutureExt};
+use kvcore::api::{
+    CallOptions, ClaimOptions, LeaseOptions, LockOptions, Result, WatchOptions, WorkerOptions,
+};
 
 use crate::{Job, Lease, Lock, Watch};
 
@@ -22,6 +25,18 @@ impl Default for AcquireOptions {
 pub(crate) struct EnqueueOptions {
     pub(crate) delay: Duration,
     pub(crate) call: CallOptions,
+}
+
+#[derive(Default)]
+pub(crate) struct OnceOptions {
+    pub(crate) window: Option<Duration>,
+    pub(crate) enqueue: EnqueueOptions,
+}
+
+#[derive(Default)]
+pub(crate) struct WorkOptions<'a> {
+    pub(crate) worker: WorkerOptions,
+    pub(crate) stop: Option<BoxFuture<'a, ()>>,
 }
 
 macro_rules! renewal_option {
@@ -98,6 +113,36 @@ impl Enqueue {
 }
 
 future! {
+    /// See [`Queue::put_many`](crate::Queue::put_many).
+    EnqueueMany(EnqueueOptions) -> Vec<String>
+}
+
+impl EnqueueMany {
+    options! { self.0.options;
+        /// Makes the jobs ready only after this time.
+        delay(delay: Duration) => delay = delay;
+    }
+    timeout_option!(self.0.options.call);
+}
+
+future! {
+    /// See [`Queue::put_once`](crate::Queue::put_once).
+    EnqueueOnce(OnceOptions) -> String
+}
+
+impl EnqueueOnce {
+    options! { self.0.options;
+        /// Sets how long the key prevents another job, even after this one is done. Default: 10 minutes.
+        window(window: Duration) => window = Some(window);
+    }
+    options! { self.0.options.enqueue;
+        /// Makes the job ready only after this time.
+        delay(delay: Duration) => delay = delay;
+    }
+    timeout_option!(self.0.options.enqueue.call);
+}
+
+future! {
     /// See [`Transaction::enqueue`](crate::Transaction::enqueue).
     TxEnqueue(EnqueueOptions) -> String
 }
@@ -120,6 +165,11 @@ impl<T> Claim<T> {
         ttl(ttl: Duration) => ttl = ttl;
         /// Sets after how many failed attempts a job goes to the dead-letter list. Default: 5.
         max_attempts(attempts: u32) => max_attempts = attempts;
+        /// Sets the delay after a job first [fails](Job::fail) or is dropped; none by default. It doubles with each attempt,
+        /// and jitter takes off up to half.
+        backoff(delay: Duration) => backoff = delay;
+        /// Sets the delay at which the doubling stops. Default: 10 minutes.
+        max_backoff(delay: Duration) => max_backoff = delay;
     }
     renewal_option!(self.0.options);
 }
@@ -128,5 +178,33 @@ impl Claim<Option<Job>> {
     options! { self.0.options;
         /// Waits this long for a job before it returns `None`.
         timeout(timeout: Duration) => wait = Some(timeout);
+    }
+}
+
+future! {
+    /// See [`Queue::work`](crate::Queue::work) and [`Db::work`](crate::Db::work).
+    Work['a]('a, WorkOptions<'a>, ()) -> Result<()> = std::convert::identity
+}
+
+impl<'a> Work<'a> {
+    options! { self.0.options;
+        /// Stops claiming when this future completes, and returns once the running handlers have ended.
+        stop_on(signal: impl Future + Send + 'a) => stop = Some(async { drop(signal.await) }.boxed());
+    }
+    options! { self.0.options.worker;
+        /// Sets how many handlers run at once: 1 to 4,096, and 1 by default.
+        concurrency(handlers: u32) => concurrency = handlers;
+        /// Sets how long a claim outlasts a worker that has died: 30 s by default, and at least 0.1 s.
+        ttl(ttl: Duration) => ttl = ttl;
+        /// Sets after how many failed attempts a job goes to the dead-letter list. Default: 25, which takes 1.3 to 2.6 hours.
+        max_attempts(attempts: u32) => max_attempts = attempts;
+        /// Sets the delay after a job's first failure: 1 s by default. It doubles with each attempt, and jitter takes off up to half.
+        backoff(delay: Duration) => backoff = delay;
+        /// Sets the delay at which the doubling stops. Default: 10 minutes.
+        max_backoff(delay: Duration) => max_backoff = delay;
+        /// Sets after how long a handler is dropped, and its attempt has failed. Default: 30 minutes.
+        time_limit(limit: Duration) => time_limit = limit;
+        /// Sets how long handlers get after a stop. Then they are dropped, and their attempts do not count. Default: 10 s.
+        stop_timeout(timeout: Duration) => stop_timeout = timeout;
     }
 }

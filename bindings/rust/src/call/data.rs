@@ -35,6 +35,7 @@ pub(crate) struct Options {
     pub(crate) by_partition: bool,
     pub(crate) allow_all: bool,
     pub(crate) keep_locks: bool,
+    pub(crate) keep_jobs: bool,
 }
 
 macro_rules! revision_option {
@@ -192,6 +193,8 @@ impl DeletePrefix {
         allow_all() => allow_all = true;
         /// Leaves the keys of locks and elections.
         keep_locks() => keep_locks = true;
+        /// Leaves the keys of queues, and also those of locks and elections.
+        keep_jobs() => keep_jobs = true;
     }
     timeout_option!(self.0.options.call);
 }

@@ -3,6 +3,7 @@
 
 mod cancellation;
 mod lifecycle;
+mod worker;
 mod writes;
 
 use std::time::{Duration, Instant};
