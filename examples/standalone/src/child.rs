@@ -1,8 +1,10 @@
-//! The child process of `distkv lock` and `distkv queue run`: starts, signals and terminates it.
+//! The child processes of `distkv lock`, `queue run` and `queue work`: starts, signals and terminates them.
 //!
-//! The child stays in the process group of its parent, so that it can use the terminal. Its descendants are found
+//! A single [`Child`] stays in the process group of its parent, so that it can use the terminal. Its descendants are found
 //! through `/proc` instead; this process is a subreaper, so that orphans remain among them.
+//! Each command of a worker leads a [`Session`], which identifies its descendants and keeps Ctrl-C from them.
 
+use std::collections::HashSet;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,8 +12,8 @@ use std::{fs, io, thread};
 
 use rustix::io::Errno;
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpgid, getpgrp, getpid, getppid, kill_process, set_child_subreaper,
-    set_parent_process_death_signal, wait,
+    Pid, Signal, WaitOptions, WaitStatus, getpgid, getpgrp, getpid, getppid, kill_process,
+    kill_process_group, set_child_subreaper, set_parent_process_death_signal, setsid, wait,
 };
 
 use crate::signals::Received;
@@ -35,19 +37,8 @@ impl Child {
     /// # Errors
     /// Those of `fork` and `exec`.
     pub fn spawn(command: &mut Command) -> io::Result<Child> {
-        let parent = getpid();
-        set_child_subreaper(Some(parent))?;
-        let end_with_parent = move || {
-            set_parent_process_death_signal(Some(Signal::KILL))?;
-            // The parent may have died before the signal was requested.
-            if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
-        };
-        // SAFETY: the closure only makes two system calls. It does not allocate or take a lock.
-        #[allow(unsafe_code)]
-        unsafe {
-            command.pre_exec(end_with_parent)
-        };
-        Ok(Child { pid: Pid::from_child(&command.spawn()?), status: None })
+        set_child_subreaper(Some(getpid()))?;
+        Ok(Child { pid: spawn(command, false)?, status: None })
     }
 
     /// The exit status as a shell reports it, or `None` while the child runs. Does not block.
@@ -93,8 +84,7 @@ impl Child {
         loop {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) if pid == self.pid && self.status.is_none() => {
-                    let exited = status.exit_status().and_then(|code| u8::try_from(code).ok());
-                    self.status = exited.or(status.terminating_signal().map(signal_status));
+                    self.status = Some(shell_status(status));
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return true,
@@ -102,6 +92,86 @@ impl Child {
             }
         }
     }
+}
+
+/// One of several children, with the processes in its session.
+pub struct Session {
+    leader: Pid,
+    status: Option<u8>,
+    /// When it got SIGTERM.
+    terminated: Option<Instant>,
+}
+
+impl Session {
+    /// As [`Child::spawn`].
+    pub fn spawn(mut command: Command) -> io::Result<Session> {
+        Ok(Session { leader: spawn(&mut command, true)?, status: None, terminated: None })
+    }
+
+    /// Records an item of [`exited`], if it is about this child.
+    pub fn note_exit(&mut self, pid: Pid, status: u8) {
+        if pid == self.leader {
+            self.status.get_or_insert(status);
+        }
+    }
+
+    /// The child's exit status as a shell reports it, once that is recorded.
+    pub fn status(&self) -> Option<u8> {
+        self.status
+    }
+
+    pub fn is_terminating(&self) -> bool {
+        self.terminated.is_some()
+    }
+
+    /// Ends its processes with SIGTERM and, if necessary, SIGKILL. Does not block: call it until it returns true.
+    pub fn terminate(&mut self) -> bool {
+        let members =
+            processes().filter(|(_, it)| it.session == Some(self.leader) && !it.is_zombie);
+        let mut groups = HashSet::<Pid>::from_iter(members.filter_map(|(_, it)| it.group));
+        // Without /proc, at least the child's group is known.
+        groups.extend(self.status.is_none().then_some(self.leader));
+        let is_first = !self.is_terminating();
+        let elapsed = self.terminated.get_or_insert_with(Instant::now).elapsed();
+        if is_first || elapsed >= GRACE {
+            let signal = if is_first { Signal::TERM } else { Signal::KILL };
+            for group in &groups {
+                if let Err(error) = kill_process_group(*group, signal) {
+                    tracing::debug!(?group, %error, "cannot signal a process group");
+                }
+            }
+        }
+        groups.is_empty() || elapsed >= 2 * GRACE
+    }
+}
+
+/// Collects the children that have exited, with their statuses. Does not block.
+pub fn exited() -> impl Iterator<Item = (Pid, u8)> {
+    std::iter::from_fn(|| wait(WaitOptions::NOHANG).ok()?)
+        .map(|(pid, status)| (pid, shell_status(status)))
+}
+
+fn spawn(command: &mut Command, new_session: bool) -> io::Result<Pid> {
+    let parent = getpid();
+    let prepare = move || {
+        if new_session {
+            setsid()?;
+        }
+        set_parent_process_death_signal(Some(Signal::KILL))?;
+        // The parent may have died before the signal was requested.
+        if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
+    };
+    // SAFETY: the closure only makes system calls. It does not allocate or take a lock.
+    #[allow(unsafe_code)]
+    unsafe {
+        command.pre_exec(prepare)
+    };
+    Ok(Pid::from_child(&command.spawn()?))
+}
+
+fn shell_status(status: WaitStatus) -> u8 {
+    let exited = status.exit_status().and_then(|code| u8::try_from(code).ok());
+    exited.or(status.terminating_signal().map(signal_status)).unwrap_or(u8::MAX)
 }
 
 /// The exit status that stands for a signal.
@@ -117,16 +187,10 @@ fn send(pid: Pid, signal: Signal) {
 
 /// The descendants of a process, parents first.
 fn descendants(root: Pid) -> Vec<Pid> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut others: Vec<(Pid, Pid)> = entries
-        .filter_map(|entry| {
-            let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-            Some((pid, parent(&fs::read(entry.path().join("stat")).ok()?)?))
-        })
-        .collect();
+    let mut others = Vec::from_iter(processes());
     let (mut found, mut parents) = (Vec::new(), vec![root]);
     while let Some(next) = parents.pop() {
-        for (pid, _) in others.extract_if(.., |(_, parent)| *parent == next) {
+        for (pid, _) in others.extract_if(.., |(_, it)| it.parent == Some(next)) {
             found.push(pid);
             parents.push(pid);
         }
@@ -134,11 +198,30 @@ fn descendants(root: Pid) -> Vec<Pid> {
     found
 }
 
-/// The parent in the contents of `/proc/PID/stat`.
-fn parent(stat: &[u8]) -> Option<Pid> {
-    // The command name in parentheses may contain any bytes.
-    let fields = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
-    Pid::from_raw(fields.split_whitespace().nth(1)?.parse().ok().filter(|pid| *pid > 0)?)
+fn processes() -> impl Iterator<Item = (Pid, Stat)> {
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| {
+        let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
+        Some((pid, Stat::parse(&fs::read(entry.path().join("stat")).ok()?)?))
+    })
+}
+
+/// The first fields of `/proc/PID/stat`.
+struct Stat {
+    is_zombie: bool,
+    parent: Option<Pid>,
+    group: Option<Pid>,
+    session: Option<Pid>,
+}
+
+impl Stat {
+    fn parse(stat: &[u8]) -> Option<Stat> {
+        // The command name in parentheses may contain any bytes.
+        let mut fields =
+            str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?.split_whitespace();
+        let is_zombie = fields.next()? == "Z";
+        let mut pid = || Pid::from_raw(fields.next()?.parse().ok().filter(|pid| *pid > 0)?);
+        Some(Stat { is_zombie, parent: pid(), group: pid(), session: pid() })
+    }
 }
 
 #[cfg(test)]
@@ -146,8 +229,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_parent_follows_any_command_name() {
-        assert_eq!(parent(b"7 (a) S 9 (\xff) R 12 7 7 0"), Pid::from_raw(12));
-        assert_eq!(parent(b"1 (init) S 0 1 1 0"), None);
+    fn the_fields_follow_any_command_name() {
+        let stat = Stat::parse(b"7 (a) Z 9 (\xff) R 12 7 5 0").unwrap();
+        assert_eq!([stat.parent, stat.group, stat.session], [12, 7, 5].map(Pid::from_raw));
+        assert!(!stat.is_zombie);
+        assert_eq!(Stat::parse(b"1 (init) S 0 1 1 0").unwrap().parent, None);
     }
 }

@@ -5,7 +5,7 @@
 //! It uses only `kvcore::api`, like any other host. `serve` starts a node, prints one ready line to stdout, and
 //! closes the node on a signal or after it leaves the cluster. `verify`, `inspect`, `salvage` and
 //! `restore --data-dir` work on files; `certs`, `completion` and `man` need no cluster. All other commands connect as thin clients; `leave`,
-//! `status --watch`, `dump`, `load`, `backup`, `restore` and `lock` run until their work is complete, and `watch` until it is stopped.
+//! `status --watch`, `dump`, `load`, `backup`, `restore` and `lock` run until their work is complete, and `watch` and `queue work` until they are stopped.
 //!
 //! Guarantees for scripts: stdout carries only results. Errors go to stderr as `error: Kind: message`. The exit
 //! status is 0 for success, 1 for an error or an absent key, and 2 for a usage error. Closing the pipe during a
@@ -154,6 +154,9 @@ enum Command {
     /// With --prefix, the keys are put into the cluster at --endpoints while it is in use, with new revisions. Keys
     /// that exist are kept unless --overwrite is given, and none is deleted. The backup's key group rules for the prefix
     /// are declared first. It can be repeated after an error.
+    ///
+    /// --prefix _queues/NAME/ restores that one queue, so jobs that were done since the backup run again. Any other
+    /// prefix skips the keys of queues.
     Restore(commands::recovery::backup::Restore),
     /// Make a backup from the surviving data directories after a quorum is lost for good.
     ///

@@ -9,7 +9,7 @@ use kvcore::api::{Setting, SettingScope};
 const PREFIX: &str = "DISTKV_";
 
 /// The variables besides those of a node's settings, including those that `lock` and `queue run` set.
-const OTHERS: &str = "config endpoints in_memory job_attempts job_id lock_fence lock_token log log_format \
+const OTHERS: &str = "config endpoints in_memory job_attempts job_id job_queue lock_fence lock_token log log_format \
                       tls_server_name token token_file yes";
 
 /// The variable for a setting: `DISTKV_DATA_DIR` for `data_dir`.

@@ -44,5 +44,5 @@ pub fn parse(text: &str) -> Result<f64, String> {
 /// If the text is not a duration, or is negative.
 pub fn delay(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(parse(text)?)
-        .map_err(|_| "delay is out of range (0 to 100 years)".into())
+        .map_err(|_| "the duration is out of range (0 to 100 years)".into())
 }

@@ -21,7 +21,7 @@ const VARIABLE: &str = "DISTKV_LOG";
 /// took.
 const STAGES: &str = "stages";
 
-/// Set by `serve`. Other commands write to stderr directly.
+/// Set by `serve` and `queue work`. Other commands write to stderr directly.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
 /// Shows events on stderr from now on: those that `DISTKV_LOG` names, or else those of `default`.

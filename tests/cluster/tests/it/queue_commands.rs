@@ -1,7 +1,11 @@
-//! `distkv queue`, `colocate` and `colocations`, and loading a dump with jobs.
+//! `distkv queue`, `colocate` and `colocations`, and loading, restoring and keeping jobs.
 
-use cluster::{Cluster, Ran, Running, Stage};
+use std::time::Duration;
+
+use cluster::{Cluster, Ran, Running, Stage, eventually};
 use serde_json::{Value, json};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(stage: &Stage) -> Cluster {
     Cluster::of(stage, 1, &["--partitions=4"])
@@ -30,6 +34,25 @@ fn parsed(ran: Ran) -> Value {
 fn counts(cluster: &Cluster) -> [u64; 4] {
     let stats = parsed(queue(cluster, "stats", &["--json"]));
     ["ready", "delayed", "claimed", "dead"].map(|name| stats[name].as_u64().unwrap())
+}
+
+fn work(cluster: &Cluster, arguments: &[&str], script: &str) -> Running {
+    begin(cluster, &[&["queue", "work", "mail"], arguments, &["--", "sh", "-c", script]].concat())
+}
+
+fn wait_for_counts(cluster: &Cluster, expected: [u64; 4]) {
+    eventually(TIMEOUT, "the jobs to settle", || match counts(cluster) {
+        found if found == expected => Ok(()),
+        found => Err(format!("{found:?}")),
+    });
+}
+
+fn wait_for_exit(pid: &str) {
+    let path = format!("/proc/{}/stat", pid.parse::<u32>().unwrap());
+    eventually(TIMEOUT, "a process to end", || match std::fs::read_to_string(&path) {
+        Ok(stat) if !stat.contains(") Z ") => Err(stat),
+        _ => Ok(()),
+    });
 }
 
 #[test]
@@ -88,8 +111,14 @@ fn a_dead_job_is_listed_requeued_and_deleted() {
     let failed = queue(&cluster, "run", &["--max-attempts=1", "--", "false"]);
     assert!(failed.code == Some(1) && failed.stderr.contains("dead-letter"), "{failed:?}");
     assert_eq!(queue(&cluster, "dead", &[]).ok(), format!("{id}\t1\ta\\n\\xff\n"));
-    let object = json!({ "id": id, "attempts": 1, "value_base64": "YQr/" });
-    assert_eq!(parsed(queue(&cluster, "dead", &["--json"])), object);
+    let (dead, error) =
+        (parsed(queue(&cluster, "dead", &["--json"])), "the command exited with status 1");
+    let time = dead["died_at_ms"].as_u64().filter(|time| *time > 0).unwrap();
+    assert_eq!(
+        dead,
+        json!({ "id": id, "attempts": 1, "value_base64": "YQr/", "error": error, "died_at_ms": time })
+    );
+    assert!(queue(&cluster, "dead", &["--errors"]).ok().ends_with(&format!(" UTC\t{error}\n")));
     assert_eq!(queue(&cluster, "requeue", &[&id]).ok(), "requeued\n");
     assert_eq!(queue(&cluster, "requeue", &[&id]).code, Some(1));
     assert_eq!(counts(&cluster), [1, 0, 0, 0]);
@@ -103,9 +132,10 @@ fn a_signal_or_a_lost_claim_ends_the_command() {
     let cluster = start(&stage);
     let id = put(&cluster, b"started\n");
     let consume = |ttl| {
+        let script = "cat; exec sleep 120";
         let mut consumer = begin(
             &cluster,
-            &["queue", "run", "mail", ttl, "--", "sh", "-c", "cat; exec sleep 120"],
+            &["queue", "run", "mail", ttl, "--max-attempts=1", "--", "sh", "-c", script],
         );
         assert_eq!(consumer.lines().next(), "started");
         consumer
@@ -113,6 +143,7 @@ fn a_signal_or_a_lost_claim_ends_the_command() {
     let consumer = consume("--ttl=600");
     consumer.signal("TERM");
     assert_eq!(consumer.finish(Vec::new()).code, Some(143));
+    assert_eq!(counts(&cluster), [1, 0, 0, 0]);
     let consumer = consume("--ttl=5");
     queue(&cluster, "delete", &[&id]).ok();
     let ran = consumer.finish(Vec::new());
@@ -144,4 +175,158 @@ fn the_jobs_of_a_dump_return_to_their_queue() {
     let loaded = load(&occupied, &dump);
     assert_eq!(loaded.stderr.matches("as ordinary keys").count(), 1, "{loaded:?}");
     assert_eq!(loaded.ok(), "loaded 8\n");
+}
+
+#[test]
+fn jobs_are_added_by_line_or_once_per_key() {
+    let stage = Stage::new();
+    let cluster = start(&stage);
+    let lines =
+        |text: String| begin(&cluster, &["queue", "put", "mail", "--lines"]).finish(text.into());
+    assert_eq!(lines(String::new()).ok(), "");
+    assert_eq!(
+        lines(format!("a\r\n\n b\\n\n{}last", "x\n".repeat(5001))).ok().lines().count(),
+        5004
+    );
+    for value in ["a", " b\\n"] {
+        assert_eq!(queue(&cluster, "run", &["--", "cat"]).ok(), value);
+    }
+    let cut = lines(format!("fits\n{}\nnever\n", "x".repeat(9 << 20)));
+    assert!(cut.code == Some(1) && cut.stderr.contains("jobs_added_before=`1`"), "{cut:?}");
+    assert_eq!(counts(&cluster), [5003, 0, 0, 0]);
+
+    let once =
+        |key| run(&cluster, &["queue", "put", "a\tb", "x", key, "--window=1h", "--delay=1h"]).ok();
+    assert_eq!(once("--key=1"), once("--key=1"));
+    assert_ne!(once("--key=1"), once("--key=2"));
+    queue(&cluster, "put", &["x", "--window=1h"]).assert_usage_error("--key");
+    queue(&cluster, "put", &["--lines", "--key=1"]).assert_usage_error("--key");
+    queue(&cluster, "put", &[]).assert_usage_error("VALUE");
+
+    let listed = parsed(run(&cluster, &["queue", "list", "--json"]));
+    assert_eq!((&listed[0]["name"], &listed[1]["ready"]), (&json!("a\tb"), &json!(5003)));
+    assert!(run(&cluster, &["queue", "list"]).ok().contains("\na\\tb   0      2 "));
+}
+
+#[test]
+fn the_worker_retries_and_reports_failures() {
+    let stage = Stage::new();
+    let cluster = start(&stage);
+    let id = put(&cluster, b"42");
+    run(&cluster, &["queue", "put", "bills", "0"]).ok();
+    assert_eq!(queue(&cluster, "work", &["--", "./typo"]).code, Some(127));
+    queue(&cluster, "work", &["--concurrency=0", "--", "true"])
+        .assert_refused("InvalidArgument", &["concurrency"]);
+    let script = "echo $DISTKV_JOB_QUEUE $DISTKV_JOB_ATTEMPTS; exit $(cat)";
+    let mut worker = work(&cluster, &["bills", "--max-attempts=2", "--backoff=10ms"], script);
+    let lines = worker.lines();
+    let mut runs = [(); 3].map(|()| lines.next());
+    runs.sort();
+    assert_eq!(runs, ["bills 1", "mail 1", "mail 2"]);
+    worker.signal("INT");
+    let ran = worker.finish(Vec::new());
+    assert_eq!(
+        (ran.code, ran.stderr.matches("failed: the command").count()),
+        (Some(0), 2),
+        "{ran:?}"
+    );
+    assert!([&id, "status 42", "dead-letter"].iter().all(|it| ran.stderr.contains(it)), "{ran:?}");
+    assert!(!run(&cluster, &["queue", "list"]).ok().contains("bills"));
+
+    queue(&cluster, "requeue", &[]).assert_usage_error("ID");
+    queue(&cluster, "requeue", &[&id, "--all"]).assert_usage_error("--all");
+    assert_eq!(queue(&cluster, "requeue", &["--all"]).ok(), "1\n");
+    assert_eq!(parsed(queue(&cluster, "requeue", &["--all", "--json"])), json!({ "requeued": 0 }));
+}
+
+#[test]
+fn a_stopping_worker_waits_for_commands_and_uses_no_attempts() {
+    let stage = Stage::new();
+    let cluster = start(&stage);
+    let gate = stage.path().join("gate");
+    for last in ["true", "kill $$", "sleep 120"] {
+        put(&cluster, last.as_bytes());
+    }
+    let script = format!(
+        "echo started; until [ -e '{}' ]; do sleep 0.02; done; eval $(cat)",
+        gate.display()
+    );
+    let mut worker =
+        work(&cluster, &["--concurrency=3", "--max-attempts=1", "--stop-timeout=1h"], &script);
+    let lines = worker.lines();
+    assert_eq!([(); 3].map(|()| lines.next()), ["started"; 3]);
+    worker.signal("TERM");
+    put(&cluster, b"true");
+    std::fs::write(gate, "").unwrap();
+    wait_for_counts(&cluster, [2, 0, 1, 0]);
+    worker.signal("INT");
+    assert_eq!(worker.finish(Vec::new()).code, Some(0));
+    assert_eq!(counts(&cluster), [3, 0, 0, 0]);
+}
+
+#[test]
+fn the_worker_leaves_no_command_running() {
+    let stage = Stage::new();
+    let cluster = start(&stage);
+    put(&cluster, b"");
+    let started = |flag, script| {
+        let mut worker = work(&cluster, &["--max-attempts=1", flag], script);
+        let pid = worker.lines().next();
+        (worker, pid)
+    };
+    // This descendant has another process group, and ignores SIGTERM.
+    let script = r#"timeout 120 sh -c 'trap "" TERM; echo $$; exec sleep 120' & wait"#;
+    let (worker, pid) = started("--stop-timeout=50ms", script);
+    worker.signal("TERM");
+    wait_for_exit(&pid);
+    assert_eq!((worker.finish(Vec::new()).code, counts(&cluster)), (Some(0), [1, 0, 0, 0]));
+
+    for (flag, script, error) in [
+        ("--time-limit=2", "sleep 120 & echo $!; wait", "time limit"),
+        ("--time-limit=1h", "sleep 120 & echo $!; exit 3", "status 3"),
+    ] {
+        let (worker, pid) = started(flag, script);
+        wait_for_exit(&pid);
+        worker.signal("TERM");
+        assert_eq!(worker.finish(Vec::new()).code, Some(0));
+        assert!(queue(&cluster, "dead", &["--errors"]).ok().contains(error));
+        queue(&cluster, "requeue", &["--all"]).ok();
+    }
+
+    let (worker, pid) = started("--ttl=30", "echo $$; exec sleep 120");
+    worker.kill();
+    wait_for_exit(&pid);
+}
+
+#[test]
+fn queues_are_kept_by_a_flag_and_restored_one_at_a_time() {
+    let stage = Stage::new();
+    let cluster = start(&stage);
+    let values = ["first", "second", "third"];
+    begin(&cluster, &["queue", "put", "mail", "--lines"]).finish(values.join("\n").into()).ok();
+    run(&cluster, &["queue", "put", "mail2", "other"]).ok();
+    run(&cluster, &["put", "_plain", ""]).ok();
+    assert_eq!(run(&cluster, &["delete-prefix", "_", "--keep-jobs"]).ok(), "1\n");
+    let file = stage.path().join("backup").display().to_string();
+    run(&cluster, &["backup", &file]).ok();
+    assert!(run(&cluster, &["delete-prefix", "_"]).stderr.contains("--keep-jobs"));
+
+    let restore = |prefix| run(&cluster, &["restore", &file, "--json", "--prefix", prefix]);
+    for prefix in ["", "_queues/", "_queues/mail"] {
+        let ran = restore(prefix);
+        assert!(
+            ran.stderr.contains("_queues/NAME/") && !ran.stderr.contains("RUN AGAIN"),
+            "{ran:?}"
+        );
+        assert_eq!(parsed(ran)["skipped"], 8);
+    }
+    for count in ["restored", "kept"] {
+        let ran = restore("_queues/mail/");
+        assert!(ran.stderr.contains("RUN AGAIN"), "{ran:?}");
+        assert_eq!(parsed(ran)[count], 6);
+    }
+    for value in values {
+        assert_eq!(queue(&cluster, "run", &["--try", "--", "cat"]).ok(), value);
+    }
+    assert_eq!(parsed(run(&cluster, &["queue", "list", "--json"])), json!([]));
 }

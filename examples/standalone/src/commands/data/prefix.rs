@@ -50,6 +50,9 @@ pub struct DeletePrefix {
     /// Leave the keys of held locks and elections
     #[arg(long)]
     keep_locks: bool,
+    /// Leave the keys of queues; implies --keep-locks
+    #[arg(long)]
+    keep_jobs: bool,
     /// Print a JSON object: deleted
     #[arg(long)]
     json: bool,
@@ -66,7 +69,9 @@ impl DeletePrefix {
         if !needs_flag {
             self.confirm.ask_or_warn(Some(&client), || Ok(self.effect(&client)))?;
         }
-        let delete = if self.keep_locks {
+        let delete = if self.keep_jobs {
+            Client::delete_prefix_keeping_locks_and_jobs
+        } else if self.keep_locks {
             Client::delete_prefix_keeping_locks
         } else {
             Client::delete_prefix
@@ -92,6 +97,11 @@ impl DeletePrefix {
             };
             counting.cancel();
         }
-        effect + if self.keep_locks { ", except held locks and elections" } else { "" }
+        let except = match (self.keep_jobs, self.keep_locks) {
+            (true, _) => ", except queues, held locks and elections",
+            (false, true) => ", except held locks and elections",
+            (false, false) => "",
+        };
+        effect + except
     }
 }

@@ -1,9 +1,11 @@
 //! `distkv queue run`: runs a command for one job.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
+use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
@@ -71,24 +73,44 @@ impl Run {
     }
 
     fn process(&self, job: &Job, events: &Events) -> Result<u8> {
-        let mut command = supervisor::command(&self.command);
-        command
-            .stdin(input(job.value())?)
-            .env("DISTKV_JOB_ID", job.id())
-            .env("DISTKV_JOB_ATTEMPTS", job.attempts().to_string());
+        let mut command = job_command(&self.command, job)?;
         let status = if job.is_lost() { None } else { events.supervise(&mut command, &job.lost()) };
         let status = status.ok_or_else(|| {
             Error::new(Kind::Conflict, "the claim may have been lost before the command finished")
         })?;
         if status == 0 {
-            job.ack().wait()?;
-        } else if let Err(error) = job.retry(self.retry_delay).wait() {
-            report::say(&format!("warning: the job was not returned to its queue: {error}"));
+            return job.ack().wait().map(|()| 0);
+        }
+        let (ending, is_dead) = if events.was_signalled() {
+            (job.release(), false)
         } else if job.attempts() >= self.max_attempts {
+            (job.fail(failure(status)), true)
+        } else {
+            (job.retry(self.retry_delay), false)
+        };
+        if let Err(error) = ending.wait() {
+            report::say(&format!("warning: the job was not returned to its queue: {error}"));
+        } else if is_dead {
             report::say(&format!("warning: job {} was moved to the dead-letter list", job.id()));
         }
         Ok(status)
     }
+}
+
+/// The command for a job, with its input and environment.
+pub(super) fn job_command(words: &[OsString], job: &Job) -> io::Result<Command> {
+    let mut command = supervisor::command(words);
+    command
+        .stdin(input(job.value())?)
+        .env("DISTKV_JOB_QUEUE", OsStr::from_bytes(job.queue()))
+        .env("DISTKV_JOB_ID", job.id())
+        .env("DISTKV_JOB_ATTEMPTS", job.attempts().to_string());
+    Ok(command)
+}
+
+/// The error of a job whose command has failed.
+pub(super) fn failure(status: u8) -> String {
+    format!("the command exited with status {status}")
 }
 
 /// A file in memory. Writing to a pipe would block if the command did not read it.

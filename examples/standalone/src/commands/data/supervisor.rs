@@ -1,10 +1,12 @@
 //! Runs a command for as long as a lock or the claim of a job is held.
 
-use std::ffi::{OsStr, OsString};
+use std::cell::Cell;
+use std::ffi::{OsStr, OsString, c_int};
 use std::io;
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
 
 use kvcore::api::{Error, Kind, Op, Result};
 use rustix::io::Errno;
@@ -45,28 +47,47 @@ fn cannot_run(program: &OsStr, cause: io::Error) -> u8 {
 pub struct Events {
     sender: SyncSender<Option<Received>>,
     receiver: Receiver<Option<Received>>,
+    signalled: Cell<bool>,
     _listener: Listener,
 }
 
 impl Events {
     pub fn start() -> Result<Events> {
+        Events::including(&[])
+    }
+
+    /// Also receives these signals, besides SIGINT and SIGTERM.
+    pub fn including(others: &[c_int]) -> Result<Events> {
+        let numbers = [&[SIGINT, SIGTERM, SIGCHLD], others].concat();
         let (sender, receiver) = sync_channel(WAKE_UPS);
         let signals = sender.clone();
-        let listener = Listener::start(&[SIGINT, SIGTERM, SIGCHLD], move |signal| {
+        let listener = Listener::start(&numbers, move |signal| {
             // Unlike a wake-up, a signal may not be dropped.
             signals.send((signal.number != SIGCHLD).then_some(signal)).unwrap_or_default();
         })?;
-        Ok(Events { sender, receiver, _listener: listener })
+        Ok(Events { sender, receiver, signalled: Cell::new(false), _listener: listener })
     }
 
-    fn wake_after<T: Send + 'static>(&self, operation: &Op<T>) {
+    pub fn wake_after<T: Send + 'static>(&self, operation: &Op<T>) {
         let sender = self.sender.clone();
         operation.on_ready(move || sender.try_send(None).unwrap_or_default());
     }
 
     /// Blocks until something happens, and returns it if it is SIGINT or SIGTERM.
     fn next(&self) -> Option<Received> {
-        self.receiver.recv().ok().flatten()
+        self.receiver.recv().ok().flatten().inspect(|_| self.signalled.set(true))
+    }
+
+    /// Blocks until something happens or the time is over, and returns the signals that have arrived.
+    pub fn signals_within(&self, timeout: Duration) -> impl Iterator<Item = Received> {
+        let events =
+            self.receiver.recv_timeout(timeout).into_iter().chain(self.receiver.try_iter());
+        events.flatten().inspect(|_| self.signalled.set(true))
+    }
+
+    /// Whether this process has been told to stop.
+    pub fn was_signalled(&self) -> bool {
+        self.signalled.get() || self.signals_within(Duration::ZERO).next().is_some()
     }
 
     /// The result of an operation, or the signal for which it was cancelled.

@@ -72,7 +72,7 @@ pub struct Restore {
     /// Restore into the running cluster at --endpoints, which must never have been written to
     #[arg(long)]
     online: bool,
-    /// Restore only the keys with this prefix, into the cluster at --endpoints while it is in use
+    /// Restore only the keys with this prefix, into the cluster at --endpoints while it is in use; _queues/NAME/ restores that queue
     #[arg(long, conflicts_with_all = ["partitions", "replication_factor", "revision_floor", "drop_tokens"])]
     prefix: Option<OsString>,
     /// With --prefix: replace the keys that exist
@@ -155,6 +155,11 @@ impl Restore {
         let text =
             if self.json { report::json(&counts)? } else { backup::restored_prefix(&counts) };
         report::print(text.as_bytes())?;
+        if counts.skipped > 0 {
+            report::say(
+                "The keys of queues were skipped, because finished jobs would run again. To restore one queue, use --prefix _queues/NAME/",
+            );
+        }
         if counts == Default::default() {
             report::say("The backup has no key with this prefix.");
         } else if self.dry_run {
@@ -188,6 +193,9 @@ impl Restore {
                 let RestoredPrefix { restored, kept, .. } = counts?;
                 effect += &format!(" (absent: {restored}, existing: {kept})");
             }
+            if is_queue(prefix) {
+                effect += ". They are a queue, whose jobs that were done since then RUN AGAIN";
+            }
             if is_foreign {
                 effect += &format!(
                     ". The backup is of ANOTHER cluster, {}, whose key group rules for these keys are declared permanently",
@@ -196,11 +204,17 @@ impl Restore {
             }
             Ok(effect)
         };
-        match self.overwrite || prefix.is_empty() || is_foreign {
+        match self.overwrite || prefix.is_empty() || is_foreign || is_queue(prefix) {
             true => self.confirm.ask_or_warn(Some(client), effect),
             false => self.confirm.ask(Some(client), effect),
         }
     }
+}
+
+/// Whether a prefix has the form `_queues/NAME/`.
+fn is_queue(prefix: &[u8]) -> bool {
+    let name = prefix.strip_prefix(b"_queues/").and_then(|rest| rest.strip_suffix(b"/"));
+    name.is_some_and(|name| !name.is_empty() && !name.contains(&b'/'))
 }
 
 /// Asks before a backup replaces an earlier one. The core refuses those that are not `replaceable`, and other files.

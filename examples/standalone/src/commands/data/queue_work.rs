@@ -1,0 +1,172 @@
+//! `distkv queue work`: runs a command for each job of the core's worker. One thread supervises all commands.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::Args;
+use kvcore::api::{Job, JobOutcome, Op, Result, Worker, WorkerOptions};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+
+use super::kv::bytes;
+use super::queue_run::{failure, job_command};
+use super::supervisor::{self, Events};
+use crate::args::endpoints::Target;
+use crate::args::{seconds, ttl};
+use crate::child::{self, Session, signal_status};
+use crate::logging::{self, LogFormat};
+use crate::signals;
+
+/// How often the processes of a command are checked while they are being terminated.
+const POLL: Duration = Duration::from_millis(50);
+
+#[derive(Args)]
+pub struct Work {
+    /// The names of 1 to 64 queues, which take turns
+    #[arg(value_name = "NAME", required = true)]
+    names: Vec<OsString>,
+    /// How many commands run at once, 1 to 4096
+    #[arg(long, value_name = "N", default_value_t = WorkerOptions::default().concurrency)]
+    concurrency: u32,
+    /// Time after which a claim expires if this process stops renewing it; at least 100ms
+    #[arg(long, value_name = "DURATION", default_value = "30", value_parser = ttl::parse, allow_hyphen_values = true)]
+    ttl: Duration,
+    /// A job that has failed this often goes to the dead-letter list
+    #[arg(long, value_name = "N", default_value_t = WorkerOptions::default().max_attempts)]
+    max_attempts: u32,
+    /// The delay after a job's first failure. It doubles with each attempt, and jitter takes off up to half
+    #[arg(long, value_name = "DURATION", default_value = "1", value_parser = seconds::delay, allow_hyphen_values = true)]
+    backoff: Duration,
+    /// The delay at which the doubling stops
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = seconds::delay, allow_hyphen_values = true)]
+    max_backoff: Duration,
+    /// Time after which a command is terminated, and its attempt has failed
+    #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = seconds::delay, allow_hyphen_values = true)]
+    time_limit: Duration,
+    /// How long running commands get after a signal, before they are terminated
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = seconds::delay, allow_hyphen_values = true)]
+    stop_timeout: Duration,
+    #[command(flatten)]
+    target: Target,
+    /// The program and its arguments, after `--`
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+impl Work {
+    /// Runs until a signal. Returns the exit status.
+    ///
+    /// # Errors
+    /// Those of connecting, and those that stop a worker.
+    pub fn run(self) -> Result<u8> {
+        // A mistyped command must not use up the attempts of jobs.
+        if let Some(status) = supervisor::refusal(&self.command) {
+            return Ok(status);
+        }
+        logging::begin_queued("off,distkv::usage=warn,distkv::queue=info", LogFormat::Text)?;
+        let (client, _) = self.target.connect()?;
+        // A terminal that closes does not signal the commands. `nohup` ignores the signal.
+        let events = Events::including(if signals::is_ignored(SIGHUP) { &[] } else { &[SIGHUP] })?;
+        let names = Vec::from_iter(self.names.iter().cloned().map(bytes));
+        let worker = client.worker(&names, self.options())?;
+        self.supervise(&worker, &events);
+        worker.stopped().wait().map(|()| 0)
+    }
+
+    fn options(&self) -> WorkerOptions {
+        let mut options = WorkerOptions::default();
+        options.concurrency = self.concurrency;
+        (options.ttl, options.max_attempts) = (self.ttl, self.max_attempts);
+        (options.backoff, options.max_backoff) = (self.backoff, self.max_backoff);
+        (options.time_limit, options.stop_timeout) = (self.time_limit, self.stop_timeout);
+        options
+    }
+
+    /// Returns when the worker is stopping and no command is left.
+    fn supervise(&self, worker: &Worker, events: &Events) {
+        let request = || Some(worker.next()).inspect(|next| events.wake_after(next));
+        let (mut next, mut running, mut stopping) = (request(), Vec::<Running>::new(), false);
+        while next.is_some() || !running.is_empty() {
+            let polls = running.iter().any(|it| it.session.is_terminating());
+            for signal in events.signals_within(if polls { POLL } else { Duration::MAX }) {
+                if !std::mem::replace(&mut stopping, true) {
+                    worker.stop();
+                    tracing::info!(target: "distkv::queue", commands = running.len(), "the worker is stopping");
+                } else if signal.number == SIGINT {
+                    worker.stop_now();
+                }
+            }
+            for (pid, status) in child::exited() {
+                running.iter_mut().for_each(|it| it.session.note_exit(pid, status));
+            }
+            running.retain_mut(|it| {
+                it.outcome(stopping).map(|outcome| worker.finish(&it.job, outcome)).is_none()
+            });
+            match next.as_ref().and_then(Op::take) {
+                Some(Ok(Some(job))) => {
+                    running.extend(self.start(job, worker, events));
+                    next = request();
+                }
+                // `stopped` reports an error too.
+                Some(_) => next = None,
+                None => {}
+            }
+        }
+    }
+
+    fn start(&self, job: Job, worker: &Worker, events: &Events) -> Option<Running> {
+        match job_command(&self.command, &job).and_then(Session::spawn) {
+            Ok(session) => {
+                let interrupted = worker.interrupted(&job);
+                events.wake_after(&interrupted);
+                Some(Running { job, session, interrupted })
+            }
+            Err(cause) => {
+                worker.finish(&job, JobOutcome::Failed(format!("cannot run the command: {cause}")));
+                None
+            }
+        }
+    }
+}
+
+/// A job and its command.
+struct Running {
+    job: Job,
+    session: Session,
+    interrupted: Op<bool>,
+}
+
+impl Running {
+    /// The outcome, once the command has ended. Terminates a command that is interrupted, and what a failed one has left.
+    fn outcome(&mut self, stopping: bool) -> Option<JobOutcome> {
+        let outcome = match self.session.status() {
+            // The worker has chosen the outcome itself.
+            _ if self.interrupted.is_ready() => JobOutcome::Released,
+            None => return None,
+            Some(0) => return Some(JobOutcome::Done),
+            // A service manager may signal all processes of a service.
+            Some(status) if stopping && [SIGINT, SIGTERM].map(signal_status).contains(&status) => {
+                JobOutcome::Released
+            }
+            Some(status) => JobOutcome::Failed(failure(status)),
+        };
+        self.session.terminate().then_some(outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[test]
+    fn the_defaults_are_those_of_the_core() {
+        #[derive(Parser)]
+        struct Line {
+            #[command(flatten)]
+            work: Work,
+        }
+        let options = Line::parse_from(["work", "mail", "--", "true"]).work.options();
+        assert_eq!(format!("{options:?}"), format!("{:?}", WorkerOptions::default()));
+    }
+}
