@@ -13,7 +13,11 @@
 #include <vector>
 
 #if __has_include(<cxxabi.h>)
-#include <cxxabi.h>
+// Including that header would declare `abi` in the program's global namespace.
+namespace distkv::detail {
+// NOLINTNEXTLINE(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp)
+extern "C" char *__cxa_demangle(const char *, char *, std::size_t *, int *);
+} // namespace distkv::detail
 #endif
 
 #include "error.hpp"
@@ -122,7 +126,7 @@ private:
     {
 #if defined(__cpp_rtti) && __has_include(<cxxabi.h>)
         const char *mangled = typeid(thrown).name();
-        const std::unique_ptr<char, void (*)(void *)> name(::abi::__cxa_demangle(mangled, nullptr, nullptr, nullptr),
+        const std::unique_ptr<char, void (*)(void *)> name(detail::__cxa_demangle(mangled, nullptr, nullptr, nullptr),
                                                            std::free);
         return name ? name.get() : mangled;
 #else

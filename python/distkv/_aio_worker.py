@@ -11,7 +11,7 @@ from typing import Any, Unpack
 
 from . import _native
 from ._aio_queue import Job, receive
-from ._attempts import is_stop
+from ._attempts import is_from_signal, is_stop, worker_started
 from ._errors import Error
 from ._worker import (
     CLEANUP_SECONDS,
@@ -59,6 +59,7 @@ class _Tasks:
         self._interrupted: set[asyncio.Task[None]] = set()
         # A SystemExit or KeyboardInterrupt that a handler has received.
         self._exit: BaseException | None = None
+        worker_started.set()
         self._worker, _ = client._worker(handlers, options)
         self._dispatcher = asyncio.create_task(self._dispatch(), name="distkv-worker")
 
@@ -127,12 +128,15 @@ class _Tasks:
         except GeneratorExit:
             raise
         except asyncio.CancelledError as error:
+            if asyncio.current_task() in self._interrupted:
+                return
             if self._dispatcher.cancelling() or is_stop(error):  # the program cancels all its tasks
                 self._worker.stop()
-            elif asyncio.current_task() not in self._interrupted:
+            else:
                 self._finish(job, error)
         except BaseException as error:
-            if is_stop(error):
+            # A job that makes its handler exit must use up its attempts.
+            if is_from_signal(error) if isinstance(error, SystemExit) else is_stop(error):
                 self._exit = error
                 self._worker.stop()
             else:

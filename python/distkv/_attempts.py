@@ -4,6 +4,7 @@ import itertools
 import signal
 import sys
 import threading
+import traceback
 from contextvars import ContextVar
 from weakref import WeakKeyDictionary
 
@@ -15,6 +16,7 @@ _ERROR_CHARACTERS = 2000
 
 # The jobs from `claim`, with their clients.
 claimed: WeakKeyDictionary[Job, Client] = WeakKeyDictionary()
+worker_started = threading.Event()
 
 _consumer: ContextVar[tuple[int, int]] = ContextVar("distkv.consumer", default=(0, 0))
 _consumers = itertools.count(1)
@@ -52,6 +54,17 @@ def is_stop(error: object) -> bool:
     return isinstance(cause, STOPS) or bool(getattr(runner, "_interrupt_count", 0))
 
 
+def is_from_signal(error: BaseException) -> bool:
+    """Whether a signal handler has raised it. Such a function has the interrupted frame among its arguments."""
+    frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+    return any(
+        argument is caller
+        for caller, called in itertools.pairwise(frames)
+        for value in called.f_locals.values()
+        for argument in (value if type(value) is tuple else (value,))
+    )
+
+
 def failure(error: object) -> str | None:
     """The error to record for a block that this exception ends. None if its job is to be released."""
     return None if is_stop(error) else describe(error)
@@ -60,7 +73,11 @@ def failure(error: object) -> str | None:
 def failure_at_exit() -> str | None:
     """The same for a job that is held at exit. A program that has crashed may have done so because of that job."""
     uncaught = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
-    return None if uncaught is None else failure(uncaught)
+    if uncaught is not None:
+        return failure(uncaught)
+    # Here SystemExit looks like the end of a script that has given up on its job. Only a service is taken as stopped.
+    is_service = callable(signal.getsignal(signal.SIGTERM)) or worker_started.is_set()
+    return None if is_service else "the program exited without ending the job"
 
 
 def program_has_ended() -> bool:

@@ -8,11 +8,12 @@ import os
 import threading
 import time
 from collections.abc import Callable, Mapping
+from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, Protocol, TypeAlias, TypedDict, Unpack
 
 from . import _gevent
-from ._attempts import STOPS
+from ._attempts import STOPS, worker_started
 from ._errors import Error, InvalidArgumentError
 from ._native import Client, Job, to_bytes
 from ._types import Duration
@@ -77,6 +78,8 @@ def reject_deferred(result: object) -> None:
         if inspect.iscoroutine(result):
             result.close()  # avoids a second report, the "never awaited" warning
         raise TypeError("the handler returned an awaitable, which this worker cannot run; use distkv.aio")
+    if isinstance(result, Future):
+        raise TypeError("the handler returned a future; wait for its result before returning")
     if inspect.isgenerator(result) or inspect.isasyncgen(result) or isinstance(result, map | filter):
         raise TypeError("the handler returned a generator or lazy iterator; do the work before returning")
 
@@ -108,6 +111,7 @@ class _Threads:
         self._should_stop = should_stop
         self._pid = os.getpid()
         self._threads: list[threading.Thread] = []
+        worker_started.set()
         self._worker, self._concurrency = client._worker(handlers, options)
 
     def run(self) -> None:

@@ -67,7 +67,7 @@ pub fn claimed(given: &Bound<'_, PyAny>) -> PyResult<api::Job> {
 ///
 /// The claim is renewed in the background, without the GIL. Unless the job has ended already, its `with` block
 /// acknowledges it on success, releases it on SystemExit or KeyboardInterrupt, and fails it on another exception.
-/// Garbage collection fails it. Interpreter exit releases it, or fails it after an uncaught exception.
+/// Garbage collection fails it. So does interpreter exit, except the orderly exit of a program that handles SIGTERM.
 #[pyclass(frozen, module = "distkv", weakref)]
 pub struct Job {
     handle: Arc<Handle<api::Job>>,

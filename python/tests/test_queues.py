@@ -116,7 +116,8 @@ print(queue.claim(30).value)
 @pytest.mark.parametrize(
     ("statement", "attempts"),
     [
-        ("job = queue.claim()", 1),
+        ("signal.signal(signal.SIGTERM, signal.SIG_DFL); job = queue.claim()", 2),
+        ("job = queue.claim(); signal.raise_signal(signal.SIGTERM)", 1),
         ("job = queue.claim(); 1 / 0", 2),
         ("hold(sys.exit)", 1),
         ("hold(interrupt)", 1),
@@ -127,7 +128,7 @@ print(queue.claim(30).value)
         ("asyncio.run(block(interrupt))", 1),
     ],
 )
-def test_exit_uses_an_attempt_only_after_a_failure(
+def test_exit_uses_an_attempt_unless_the_program_was_stopped(
     run: Run, node: distkv.Node, queue: distkv.Queue, statement: str, attempts: int
 ) -> None:
     program = """

@@ -3,6 +3,8 @@
 import asyncio
 import sys
 import threading
+import time
+from concurrent.futures import Future
 from uuid import uuid4
 
 import distkv
@@ -96,9 +98,15 @@ def test_failures_are_visible_without_log_handlers(run_with_job):
     assert all(text in done.stderr for text in ("Traceback", "ZeroDivisionError", "dead-letter")), done.stderr
 
 
-def test_sys_exit_on_a_handlers_thread_is_a_failure(queue, stop):
+def test_a_returned_future_is_a_failure(work, queue, stop):
     queue.put("")
-    queue.work(lambda job: stop.set() or sys.exit(2), max_attempts=1, stop=stop)
+    work(lambda job: stop.set() or Future(), max_attempts=1, stop=stop)
+    assert "future" in queue.dead()[0].error
+
+
+def test_sys_exit_in_a_handler_is_a_failure(work, queue, stop):
+    queue.put("")
+    work(lambda job: stop.set() or sys.exit(2), max_attempts=1, stop=stop)
     assert queue.dead()[0].error == "SystemExit: 2"
 
 
@@ -241,3 +249,15 @@ queue.work(handle, concurrency=2, stop=stop)
 """
     assert succeeded(run_with_job(program)) == "0 1"
     assert queue.stats() == EMPTY
+
+
+def test_handlers_that_block_all_slots_are_reported(queue, stop, caplog):
+    def hang(job):
+        deadline = time.monotonic() + WAIT
+        while "runs no jobs" not in caplog.text and time.monotonic() < deadline:
+            time.sleep(0.05)
+        stop.set()
+
+    queue.put("")
+    queue.work(hang, time_limit=0.5, stop=stop)
+    assert "runs no jobs" in caplog.text

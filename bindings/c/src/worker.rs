@@ -143,11 +143,13 @@ fn serve(
         }
         let lent = distkv_job::new(job.clone())?;
         let outcome = match handles::take_back(handler(&raw const lent)) {
+            // The handler may have returned early.
+            _ if stop.now.load(Ordering::Acquire) => JobOutcome::Released,
             None => JobOutcome::Done,
             Some(error) => JobOutcome::Failed(error.text()),
         };
         // Before the slot is free, so that nothing more is claimed.
-        if stop.graceful.load(Ordering::Acquire) {
+        if stop.graceful.load(Ordering::Acquire) || outcome == JobOutcome::Released {
             worker.stop();
         }
         worker.finish(&job, outcome);

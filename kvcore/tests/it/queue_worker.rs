@@ -91,15 +91,23 @@ fn busy_queues_take_turns_and_an_idle_one_holds_no_slot() {
 fn outcomes_are_stored_after_an_outage() {
     let mut cluster = Cluster::start(1, 1, true);
     let client = thin(&cluster);
-    fill(&client, MAIL, 2);
-    let worker = start(&client, &[MAIL], |it| (it.concurrency, it.backoff) = (2, HOUR));
-    let [done, failed] = [(); 2].map(|()| next(&worker));
+    fill(&client, MAIL, 3);
+    let worker = start(&client, &[MAIL], |it| (it.concurrency, it.backoff) = (3, HOUR));
+    let [done, failed, retried] = [(); 3].map(|()| next(&worker));
+    let short = start(&client, &["short".into()], |it| it.ttl = Duration::from_secs(3));
+    fill(&client, "short".into(), 1);
+    let lost = next(&short);
     cluster.stop(0);
     worker.finish(&done, Done);
     worker.finish(&failed, Failed("refused".into()));
-    assert!(client.queue_stats(MAIL, Default::default()).wait().is_err());
+    // These two handlers return without having done their jobs.
+    assert!(retried.retry(HOUR).wait().is_err());
+    worker.finish(&retried, Done);
+    assert!(wait(&short.interrupted(&lost)));
+    short.finish(&lost, Done);
     cluster.restart(0);
-    eventually("both are stored", || counts(&client) == [0, 1, 0, 0]);
+    eventually("all are stored", || counts(&client) == [0, 2, 0, 0]);
+    assert_eq!(next(&short).id(), lost.id());
     assert_eq!(enqueue(&client, NOW), next(&worker).id());
     cluster.close();
 }

@@ -145,6 +145,7 @@ impl Job {
     }
 
     fn end(&self, outcome: JobOutcome, delay: Option<Duration>) -> Op<()> {
+        self.handle.get().into_iter().for_each(|job| job.holder.note_outcome(&outcome, delay));
         self.start(move |client, job, timeout| async move {
             let delay = delay.unwrap_or(job.backoff);
             job.end_with(client.end_job(&job.claim, &outcome, delay, timeout).await)

@@ -61,15 +61,17 @@ impl Worker {
     }
 
     /// Reports that a job's handler has returned, which frees its slot. The outcome is stored in the background, unless the
-    /// handler has ended the job itself or was [interrupted](Worker::interrupted). Does not block.
+    /// handler has ended the job itself or was [interrupted](Worker::interrupted). A [lost](Job::is_lost) job is not
+    /// acknowledged, because its handler may have returned early. Does not block.
     pub fn finish(&self, job: &Job, outcome: JobOutcome) {
         if let Some(run) = run_of(job) {
-            run.finish(outcome);
+            let is_unsure = outcome == JobOutcome::Done && job.is_lost();
+            run.finish(if is_unsure { JobOutcome::Released } else { outcome });
         }
     }
 
-    /// Completes with true when a job's handler should be cancelled, because its time limit or the stop timeout is over, and
-    /// with false if it is finished first. The job is then [lost](Job::is_lost). Its handler must still be finished.
+    /// Completes with true when a job's handler should be cancelled, because its time limit or the stop timeout is over or
+    /// its claim is lost, and with false if it is finished first. An interrupted handler must still be finished.
     ///
     /// # Errors
     /// As [`next`](Worker::next).

@@ -4,8 +4,8 @@
 //! up once that deadline has passed. A lease is renewed for as long as the cluster has it, so that its keys survive a
 //! failover that takes longer than its TTL.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -17,7 +17,7 @@ use crate::client::operations::Client;
 use crate::client::queues::end::{Claim, claim_lost};
 use crate::types::consumer::JobOutcome;
 use crate::types::expiry::{Fence, LeaseId};
-use crate::types::{Error, Kind, Result};
+use crate::types::{Error, Kind, Result, limits};
 
 /// The share of a TTL that the holder relies on. The rest allows for clock drift.
 const RELIABLE: f64 = 0.99;
@@ -89,8 +89,8 @@ struct Shared {
     stopped: AtomicBool,
     /// Whether its client was closed while it was held.
     held_at_close: AtomicBool,
-    /// For a job: how its block has ended.
-    outcome: OnceLock<JobOutcome>,
+    /// For a job: the outcome that its consumer has last asked for, with the delay if that is not the backoff.
+    outcome: Mutex<Option<(JobOutcome, Option<Duration>)>>,
 }
 
 impl Drop for Holder {
@@ -211,8 +211,9 @@ impl Shared {
                 let unused = self.is_undelivered() && *self.stage.borrow() == Stage::Abandoned;
                 let default =
                     if unused { JobOutcome::Released } else { JobOutcome::Failed(String::new()) };
-                let outcome = self.outcome.get().unwrap_or(&default);
-                match self.client.end_job(claim, outcome, *backoff, timeout).await {
+                let (outcome, delay) = self.outcome.lock().clone().unwrap_or((default, None));
+                match self.client.end_job(claim, &outcome, delay.unwrap_or(*backoff), timeout).await
+                {
                     Err(error) if error.kind() == Kind::Conflict => Ok(false),
                     ended => ended.map(|()| true),
                 }
@@ -248,7 +249,7 @@ impl Holder {
             delivered: AtomicBool::new(false),
             stopped: AtomicBool::new(false),
             held_at_close: AtomicBool::new(false),
-            outcome: OnceLock::new(),
+            outcome: Mutex::default(),
         });
         let renewing = Renewing(shared.clone());
         let (mut stage, mut closing) =
@@ -307,13 +308,21 @@ impl Holder {
         outcome: JobOutcome,
         timeout: Duration,
     ) -> impl Future<Output = Result<()>> + use<> {
-        self.shared.outcome.get_or_init(|| outcome);
+        self.shared.outcome.lock().get_or_insert((outcome, None));
         self.release(timeout).map(|held| if held? { Ok(()) } else { Err(claim_lost()) })
     }
 
-    /// The outcome that [`finish`](Holder::finish) was given.
-    pub(in crate::client) fn outcome(&self) -> Option<&JobOutcome> {
-        self.shared.outcome.get()
+    /// Notes a call that ends a job's attempt. If a retry or release fails, the job's block or worker then repeats it instead
+    /// of acknowledging.
+    pub fn note_outcome(&self, outcome: &JobOutcome, delay: Option<Duration>) {
+        if delay.is_none_or(|delay| delay <= limits::LONGEST_TTL) {
+            *self.shared.outcome.lock() =
+                (*outcome != JobOutcome::Done).then(|| (outcome.clone(), delay));
+        }
+    }
+
+    pub(in crate::client) fn outcome(&self) -> Option<(JobOutcome, Option<Duration>)> {
+        self.shared.outcome.lock().clone()
     }
 
     /// Marks the start of a block that releases it at its end. False if it was released, or another block has started.
@@ -348,6 +357,11 @@ impl Holder {
     /// Whether it may have been lost, or has been released.
     pub fn is_lost(&self) -> bool {
         self.shared.remaining().is_zero()
+    }
+
+    /// Whether no renewal was confirmed for a whole TTL.
+    pub(in crate::client) fn is_overdue(&self) -> bool {
+        self.shared.age() >= self.shared.ttl.mul_f64(RELIABLE)
     }
 
     /// Completes when [`is_lost`](Holder::is_lost) becomes true. It does not keep the holder alive.

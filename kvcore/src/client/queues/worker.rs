@@ -4,7 +4,7 @@
 //! limit. So the worker claims no job that it cannot run at once.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,8 @@ use crate::types::queue::queue_prefix;
 use crate::types::{Error, Kind, Result};
 
 const MAX_QUEUES: usize = 64;
+/// A renewal can learn of a handler's own acknowledgement before the handler does. This is the wait for that reply.
+const OWN_REPLY: Duration = Duration::from_secs(1);
 
 /// A worker only moves forward through these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,13 +46,15 @@ pub struct Worker {
     /// The jobs that the program has yet to take. `available` has a permit for each, and is closed by a stop.
     claimed: Mutex<VecDeque<(Job, Run)>>,
     available: Semaphore,
+    /// The slots of interrupted handlers, which are alive until those return.
+    interrupted: Mutex<Vec<Weak<OwnedSemaphorePermit>>>,
     stage: watch::Sender<Stage>,
     error: Mutex<Option<Error>>,
 }
 
 /// One run of a handler. Dropping it unfinished fails the attempt.
 pub struct Run {
-    pending: Mutex<Option<(OwnedSemaphorePermit, oneshot::Sender<JobOutcome>)>>,
+    pending: Mutex<Option<(Arc<OwnedSemaphorePermit>, oneshot::Sender<JobOutcome>)>>,
     interrupted: watch::Receiver<bool>,
 }
 
@@ -113,6 +117,7 @@ impl Worker {
             claimed: Mutex::default(),
             available: Semaphore::new(0),
             stage: watch::Sender::new(Stage::Running),
+            interrupted: Mutex::default(),
             error: Mutex::default(),
         });
         let task = Task(worker.clone());
@@ -165,6 +170,13 @@ impl Worker {
         *self.stage.borrow() == Stage::Running
     }
 
+    /// Whether each slot belongs to a handler that was interrupted and has not returned. To be called regularly.
+    pub(super) fn is_blocked(&self) -> bool {
+        let mut slots = self.interrupted.lock();
+        slots.retain(|slot| slot.strong_count() > 0);
+        slots.len() >= self.options.concurrency as usize
+    }
+
     pub(super) async fn reached(&self, stage: Stage) {
         drop(self.stage.subscribe().wait_for(|now| *now >= stage).await);
     }
@@ -183,6 +195,8 @@ impl Worker {
     ) -> impl Future<Output = Option<(Job, JobOutcome)>> {
         let ((sender, finished), (interrupt, interrupted)) =
             (oneshot::channel(), watch::channel(false));
+        let slot = Arc::new(slot);
+        let weak_slot = Arc::downgrade(&slot);
         let run = Run { pending: Mutex::new(Some((slot, sender))), interrupted };
         let mut claimed = self.claimed.lock();
         if !self.available.is_closed() {
@@ -199,6 +213,7 @@ impl Worker {
                     Err(_) => (JobOutcome::Failed("the handler ended without a result".into()), false),
                 },
                 () = self.reached(Stage::Releasing) => (JobOutcome::Released, false),
+                () = taken_away(&job) => (JobOutcome::Released, false),
                 () = tokio::time::sleep(limit) => {
                     (JobOutcome::Failed(format!("the handler exceeded its time limit of {limit:?}")), false)
                 }
@@ -209,24 +224,40 @@ impl Worker {
                 outcome
             };
             let ended = job.holder.was_ended_by_holder();
-            job.holder.detach();
+            let was_lost = job.holder.detach().is_zero() && job.holder.outcome().is_none();
             interrupt.send_replace(!returned);
+            if !returned {
+                self.interrupted.lock().push(weak_slot);
+            }
+            let warn =
+                |message: &str| self.client.warn_of_job(&job.claim, format_args!("{message}"));
             match &outcome {
                 JobOutcome::Failed(error) if !(returned && self.options.caller_logs_errors) => {
-                    self.client
-                        .warn_of_job(&job.claim, format_args!("failed: {}", error_text(error)));
+                    warn(&format!("failed: {}", error_text(error)));
                 }
-                JobOutcome::Released if !returned && !ended && !job.holder.is_undelivered() => {
-                    let message = format_args!(
-                        "the worker stopped before the handler returned, so the job will run again; see stop_timeout"
-                    );
-                    self.client.warn_of_job(&job.claim, message);
-                }
+                _ if outcome != JobOutcome::Released || ended || job.holder.is_undelivered() => {}
+                _ if was_lost => warn(
+                    "the claim was lost before the handler returned; unless the job was deleted, it will run again",
+                ),
+                _ if !returned => warn(
+                    "the worker stopped before the handler returned, so the job will run again; see stop_timeout",
+                ),
                 _ => {}
             }
-            // The handler may have ended a block of the job without reaching the store.
-            let outcome = job.holder.outcome().cloned().unwrap_or(outcome);
-            (!ended).then_some((job, outcome))
+            // The handler may have tried to end the job without reaching the store.
+            let (outcome, delay) = job.holder.outcome().unwrap_or((outcome, None));
+            (!ended).then(|| (Job { backoff: delay.unwrap_or(job.backoff), ..job }, outcome))
         }
+    }
+}
+
+/// Completes if a job's claim is lost, unless its handler has ended it.
+async fn taken_away(Job { holder, .. }: &Job) {
+    holder.lost().await;
+    if !holder.is_overdue() {
+        tokio::time::sleep(OWN_REPLY).await;
+    }
+    if holder.was_ended_by_holder() || holder.outcome().is_some() {
+        std::future::pending().await
     }
 }

@@ -28,6 +28,8 @@ const LAST_CLAIM: Duration = Duration::from_secs(2);
 const LAST_OUTCOMES: Duration = Duration::from_secs(5);
 /// The time between warnings during an outage.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the worker checks whether interrupted handlers block it.
+const BLOCKED_CHECK: Duration = Duration::from_secs(3);
 
 type Claimed = Vec<(Job, OwnedSemaphorePermit)>;
 
@@ -51,19 +53,31 @@ impl Worker {
             }
             self.stop_now();
             sleep(LAST_OUTCOMES).await;
-            for queue in &self.queues {
-                let message = format_args!(
-                    "the worker stopped while the store was unavailable, so its last jobs may run again"
-                );
-                self.client.warn_of_queue(queue, message);
-            }
+            self.warn("the worker stopped while the store was unavailable, so its last jobs may run again");
         };
         let queues = FuturesUnordered::from_iter(self.queues.iter().map(|it| self.serve(it)));
         tokio::select! {
             biased;
             () = deadline => {}
+            () = self.report_blocking() => {}
             () = queues.collect::<()>() => {}
         }
+    }
+
+    /// Warns while handlers that ignore their interruption have all slots. It never returns.
+    async fn report_blocking(&self) {
+        let mut checks = 0;
+        loop {
+            sleep(BLOCKED_CHECK).await;
+            checks = if self.is_blocked() { checks + 1 } else { 0 };
+            if checks % (WARNING_INTERVAL.as_secs() / BLOCKED_CHECK.as_secs()) == 2 {
+                self.warn("the worker runs no jobs, because all its handlers have lost theirs and do not return; restart it, and give their calls timeouts");
+            }
+        }
+    }
+
+    fn warn(&self, message: &str) {
+        self.queues.iter().for_each(|it| self.client.warn_of_queue(it, format_args!("{message}")));
     }
 
     /// Serves one queue until the worker is stopping and each of its jobs has a stored outcome.

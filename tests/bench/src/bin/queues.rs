@@ -23,7 +23,7 @@ const VALUE_BYTES: usize = 100;
 const FEW: usize = 1000;
 const CONSUMERS: usize = 8;
 /// The values of `concurrency` with which one worker is measured.
-const HANDLERS: [usize; 3] = [8, 16, 64];
+const HANDLERS: [usize; 3] = [8, 32, 64];
 /// The order in which two things are measured.
 const TURNS: [usize; 8] = [0, 1, 1, 0, 0, 1, 1, 0];
 /// Jobs per transaction while a queue is filled or emptied, and how many such transactions are in progress.

@@ -215,6 +215,12 @@ fn the_worker_retries_and_reports_failures() {
     let id = put(&cluster, b"42");
     run(&cluster, &["queue", "put", "bills", "0"]).ok();
     assert_eq!(queue(&cluster, "work", &["--", "./typo"]).code, Some(127));
+    let broken = stage.path().join("broken").display().to_string();
+    let create = "echo '#!/absent' >$0; chmod +x $0";
+    assert!(
+        std::process::Command::new("sh").args(["-c", create, &broken]).status().unwrap().success()
+    );
+    assert_eq!(queue(&cluster, "work", &["--max-attempts=1", "--", &broken]).code, Some(127));
     queue(&cluster, "work", &["--concurrency=0", "--", "true"])
         .assert_refused("InvalidArgument", &["concurrency"]);
     let script = "echo $DISTKV_JOB_QUEUE $DISTKV_JOB_ATTEMPTS; exit $(cat)";
@@ -223,6 +229,7 @@ fn the_worker_retries_and_reports_failures() {
     let mut runs = [(); 3].map(|()| lines.next());
     runs.sort();
     assert_eq!(runs, ["bills 1", "mail 1", "mail 2"]);
+    wait_for_counts(&cluster, [0, 0, 0, 1]);
     worker.signal("INT");
     let ran = worker.finish(Vec::new());
     assert_eq!(
@@ -287,12 +294,20 @@ fn the_worker_leaves_no_command_running() {
     ] {
         let (worker, pid) = started(flag, script);
         wait_for_exit(&pid);
+        wait_for_counts(&cluster, [0, 0, 0, 1]);
         worker.signal("TERM");
         assert_eq!(worker.finish(Vec::new()).code, Some(0));
         assert!(queue(&cluster, "dead", &["--errors"]).ok().contains(error));
         queue(&cluster, "requeue", &["--all"]).ok();
     }
 
+    let (worker, pid) = started("--ttl=3", "sleep 120 & echo $!; wait");
+    run(&cluster, &["delete-prefix", "_queues/mail/"]).ok();
+    wait_for_exit(&pid);
+    worker.signal("TERM");
+    assert_eq!(worker.finish(Vec::new()).code, Some(0));
+
+    put(&cluster, b"");
     let (worker, pid) = started("--ttl=30", "echo $$; exec sleep 120");
     worker.kill();
     wait_for_exit(&pid);

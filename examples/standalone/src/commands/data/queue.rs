@@ -25,9 +25,9 @@ pub enum Queue {
     /// If COMMAND exits with 0, the job is acknowledged. Otherwise the failure is logged to stderr, and the job is
     /// retried with backoff, or after its last attempt moved to the dead-letter list. COMMAND runs without a shell and
     /// in its own session, with DISTKV_JOB_QUEUE, DISTKV_JOB_ID and DISTKV_JOB_ATTEMPTS in its environment. Once
-    /// connected, the worker and its commands continue through outages of the store.
+    /// connected, the worker continues through outages of the store. A command whose claim is lost is terminated.
     ///
-    /// After a signal no job is claimed, and running commands get --stop-timeout; a further SIGINT ends that wait. Then
+    /// After a signal no job is claimed, and running commands get --stop-timeout; SIGQUIT or a further SIGINT ends that wait. Then
     /// they are terminated, and their jobs return to their queues without using up an attempt.
     ///
     /// When a command is terminated or fails, the processes in its session get SIGTERM, and SIGKILL 2 seconds later.

@@ -1,18 +1,20 @@
 //! `distkv queue work`: runs a command for each job of the core's worker. One thread supervises all commands.
 
 use std::ffi::OsString;
+use std::io;
 use std::time::Duration;
 
 use clap::Args;
 use kvcore::api::{Job, JobOutcome, Op, Result, Worker, WorkerOptions};
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use rustix::io::Errno;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT};
 
 use super::kv::bytes;
 use super::queue_run::{failure, job_command};
 use super::supervisor::{self, Events};
 use crate::args::endpoints::Target;
 use crate::args::{seconds, ttl};
-use crate::child::{self, Session, signal_status};
+use crate::child::{self, Session};
 use crate::logging::{self, LogFormat};
 use crate::signals;
 
@@ -64,12 +66,13 @@ impl Work {
         }
         logging::begin_queued("off,distkv::usage=warn,distkv::queue=info", LogFormat::Text)?;
         let (client, _) = self.target.connect()?;
-        // A terminal that closes does not signal the commands. `nohup` ignores the signal.
-        let events = Events::including(if signals::is_ignored(SIGHUP) { &[] } else { &[SIGHUP] })?;
+        // The terminal's signals do not reach the commands. `nohup` ignores SIGHUP.
+        let others = [SIGHUP, SIGQUIT].into_iter().filter(|signal| !signals::is_ignored(*signal));
+        let events = Events::including(&Vec::from_iter(others))?;
         let names = Vec::from_iter(self.names.iter().cloned().map(bytes));
         let worker = client.worker(&names, self.options())?;
-        self.supervise(&worker, &events);
-        worker.stopped().wait().map(|()| 0)
+        let status = self.supervise(&worker, &events);
+        worker.stopped().wait().map(|()| status)
     }
 
     fn options(&self) -> WorkerOptions {
@@ -81,18 +84,20 @@ impl Work {
         options
     }
 
-    /// Returns when the worker is stopping and no command is left.
-    fn supervise(&self, worker: &Worker, events: &Events) {
+    /// Returns the exit status, when the worker is stopping and no command is left.
+    fn supervise(&self, worker: &Worker, events: &Events) -> u8 {
+        let mut exit_status = 0;
         let request = || Some(worker.next()).inspect(|next| events.wake_after(next));
         let (mut next, mut running, mut stopping) = (request(), Vec::<Running>::new(), false);
         while next.is_some() || !running.is_empty() {
             let polls = running.iter().any(|it| it.session.is_terminating());
             for signal in events.signals_within(if polls { POLL } else { Duration::MAX }) {
+                if signal.number == SIGQUIT || signal.number == SIGINT && stopping {
+                    worker.stop_now();
+                }
                 if !std::mem::replace(&mut stopping, true) {
                     worker.stop();
                     tracing::info!(target: "distkv::queue", commands = running.len(), "the worker is stopping");
-                } else if signal.number == SIGINT {
-                    worker.stop_now();
                 }
             }
             for (pid, status) in child::exited() {
@@ -103,7 +108,21 @@ impl Work {
             });
             match next.as_ref().and_then(Op::take) {
                 Some(Ok(Some(job))) => {
-                    running.extend(self.start(job, worker, events));
+                    match self.start(&job, events) {
+                        Ok(started) => running.push(started),
+                        Err(cause) if is_fault_of_program(&cause) => {
+                            exit_status = supervisor::cannot_run(
+                                &self.command.first().cloned().unwrap_or_default(),
+                                cause,
+                            );
+                            worker.stop();
+                            worker.finish(&job, JobOutcome::Released);
+                        }
+                        Err(cause) => worker.finish(
+                            &job,
+                            JobOutcome::Failed(format!("cannot run the command: {cause}")),
+                        ),
+                    }
                     next = request();
                 }
                 // `stopped` reports an error too.
@@ -111,42 +130,40 @@ impl Work {
                 None => {}
             }
         }
+        exit_status
     }
 
-    fn start(&self, job: Job, worker: &Worker, events: &Events) -> Option<Running> {
-        match job_command(&self.command, &job).and_then(Session::spawn) {
-            Ok(session) => {
-                let interrupted = worker.interrupted(&job);
-                events.wake_after(&interrupted);
-                Some(Running { job, session, interrupted })
-            }
-            Err(cause) => {
-                worker.finish(&job, JobOutcome::Failed(format!("cannot run the command: {cause}")));
-                None
-            }
-        }
+    fn start(&self, job: &Job, events: &Events) -> io::Result<Running> {
+        let session = Session::spawn(job_command(&self.command, job)?)?;
+        let lost = job.lost();
+        events.wake_after(&lost);
+        Ok(Running { job: job.clone(), session, lost })
     }
+}
+
+/// Whether every job would fail in this way, as with a script whose interpreter is missing.
+fn is_fault_of_program(cause: &io::Error) -> bool {
+    matches!(Errno::from_io_error(cause), Some(Errno::NOENT | Errno::ACCESS | Errno::NOEXEC))
 }
 
 /// A job and its command.
 struct Running {
     job: Job,
     session: Session,
-    interrupted: Op<bool>,
+    /// Also completes at the time limit and the stop timeout.
+    lost: Op<()>,
 }
 
 impl Running {
-    /// The outcome, once the command has ended. Terminates a command that is interrupted, and what a failed one has left.
+    /// The outcome, once the command has ended. Terminates a command whose job is lost, and what a failed one has left.
     fn outcome(&mut self, stopping: bool) -> Option<JobOutcome> {
         let outcome = match self.session.status() {
             // The worker has chosen the outcome itself.
-            _ if self.interrupted.is_ready() => JobOutcome::Released,
+            _ if self.lost.is_ready() => JobOutcome::Released,
             None => return None,
             Some(0) => return Some(JobOutcome::Done),
             // A service manager may signal all processes of a service.
-            Some(status) if stopping && [SIGINT, SIGTERM].map(signal_status).contains(&status) => {
-                JobOutcome::Released
-            }
+            Some(_) if stopping => JobOutcome::Released,
             Some(status) => JobOutcome::Failed(failure(status)),
         };
         self.session.terminate().then_some(outcome)

@@ -34,7 +34,8 @@ pub fn refusal(words: &[OsString]) -> Option<u8> {
     Some(cannot_run(program, if exists { Errno::ACCESS } else { Errno::NOENT }.into()))
 }
 
-fn cannot_run(program: &OsStr, cause: io::Error) -> u8 {
+/// Reports why a program cannot be started, and returns the exit status.
+pub fn cannot_run(program: &OsStr, cause: io::Error) -> u8 {
     let status = if cause.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
     let error = Error::new(Kind::InvalidArgument, "cannot run the command")
         .with("program", program.display())

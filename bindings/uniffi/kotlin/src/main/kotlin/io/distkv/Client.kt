@@ -4,6 +4,7 @@ import io.distkv.ffi.ClientHandle
 import io.distkv.ffi.ClientOptions
 import io.distkv.ffi.ScanOptions
 import io.distkv.ffi.TuningChange
+import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.flow
@@ -298,7 +299,7 @@ public class Client internal constructor(
 
     /** Like [Queue.work] for 1 to 64 queues, with a handler for each name. They take turns and share the [concurrency]. */
     public suspend fun work(
-        handlers: Map<String, suspend (ClaimedJob) -> Unit>,
+        handlers: Map<String, suspend CoroutineScope.(ClaimedJob) -> Unit>,
         concurrency: Int? = null,
         ttl: Duration? = null,
         maxAttempts: Int? = null,
@@ -310,7 +311,9 @@ public class Client internal constructor(
     ) {
         val settings = workerSettings(concurrency, ttl, maxAttempts, backoff, maxBackoff, timeLimit, stopTimeout)
         val byQueue = handlers.toMap()
-        runWorker(byQueue.keys.map { it.utf8() }, settings, stop) { byQueue.getValue(it.queue.decodeToString())(it) }
+        runWorker(byQueue.keys.map { it.utf8() }, settings, stop) {
+            byQueue.getValue(it.queue.decodeToString())(this, it)
+        }
     }
 
     // BEGIN GENERATED: kotlin_client

@@ -2,6 +2,7 @@ package io.distkv
 
 import io.distkv.ffi.ClaimSettings
 import io.distkv.java.CallerThread
+import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.currentCoroutineContext
 import kotlin.coroutines.ContinuationInterceptor
@@ -85,7 +86,7 @@ public class Queue internal constructor(internal val client: Client, internal va
         timeLimit: Duration? = null,
         stopTimeout: Duration? = null,
         stop: Job? = null,
-        handler: suspend (ClaimedJob) -> Unit,
+        handler: suspend CoroutineScope.(ClaimedJob) -> Unit,
     ) {
         val settings = workerSettings(concurrency, ttl, maxAttempts, backoff, maxBackoff, timeLimit, stopTimeout)
         client.runWorker(listOf(name), settings, stop, handler)

@@ -31,7 +31,7 @@ internal class QueueWorker(
     queues: List<ByteArray>,
     settings: WorkerSettings,
     private val context: CoroutineContext,
-    private val handler: suspend (ClaimedJob) -> Unit,
+    private val handler: suspend CoroutineScope.(ClaimedJob) -> Unit,
 ) {
     private val handle = native { client.handle.worker(queues, settings, callerLogsErrors = true) }
 
@@ -89,7 +89,8 @@ internal class QueueWorker(
         val running = CoroutineScope(context + handlers).launch {
             // With a scope of its own, a handler that cancels itself has failed.
             val error = runCatching { coroutineScope { handler(job) } }.exceptionOrNull()
-            if (isActive) {
+            // Other shutdown hooks may have closed what the handler needs.
+            if (isActive && (error == null || !Running.isShuttingDown())) {
                 outcome = if (error == null) JobOutcome.Done else failedWith(error)
                 if (error != null) {
                     val subject = "queue `${job.queue.decodeToString()}`: job ${job.id}, attempt ${job.attempts}"
@@ -111,7 +112,7 @@ internal suspend fun Client.runWorker(
     queues: List<ByteArray>,
     settings: WorkerSettings,
     stop: Job?,
-    handler: suspend (ClaimedJob) -> Unit,
+    handler: suspend CoroutineScope.(ClaimedJob) -> Unit,
 ) {
     var context = currentCoroutineContext()
     context.ensureActive()

@@ -38,7 +38,7 @@ class QueueWorkerTest {
         val stop = Job()
         queue.work(maxAttempts = 1, stop = stop) {
             when (it.value.decodeToString()) {
-                "error" -> throw AssertionError("half \ud800")
+                "error" -> launch { throw AssertionError("half \ud800") }
                 "timeout" -> withTimeout<Unit>(1) { awaitCancellation() }
                 "cancel" -> currentCoroutineContext().cancel()
                 else -> stop.complete()

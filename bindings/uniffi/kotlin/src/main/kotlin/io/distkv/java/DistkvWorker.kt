@@ -39,8 +39,7 @@ public class DistkvWorker internal constructor(
         queues,
         with(options.values) { workerSettings(concurrency, ttl, maxAttempts, backoff, maxBackoff, timeLimit, stopTimeout) },
         threads.asCoroutineDispatcher(),
-        ::runHandler,
-    )
+    ) { runHandler(it) }
 
     init {
         val owner = thread(start = false, name = "distkv-worker") {

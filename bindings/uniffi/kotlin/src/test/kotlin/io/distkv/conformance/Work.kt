@@ -2,6 +2,7 @@ package io.distkv.conformance
 
 import io.distkv.ClaimedJob
 import io.distkv.Client
+import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.awaitCancellation
 import kotlin.time.Duration
@@ -17,7 +18,7 @@ suspend fun work(client: Client, arguments: Map<String, Any?>): List<String> {
 
     val records = mutableListOf<String>()
     val stop = Job()
-    val handler: suspend (ClaimedJob) -> Unit = { job ->
+    val handler: suspend CoroutineScope.(ClaimedJob) -> Unit = { job ->
         val value = job.value.decodeToString()
         synchronized(records) {
             records += "${job.queue.decodeToString()} $value ${job.attempts}"
