@@ -92,7 +92,9 @@ fn outcomes_are_stored_after_an_outage() {
     let mut cluster = Cluster::start(1, 1, true);
     let client = thin(&cluster);
     fill(&client, MAIL, 3);
-    let worker = start(&client, &[MAIL], |it| (it.concurrency, it.backoff) = (3, HOUR));
+    let with_default_timeout = wait(&Client::connect(&cluster.endpoints(), Default::default()));
+    let worker =
+        start(&with_default_timeout, &[MAIL], |it| (it.concurrency, it.backoff) = (3, HOUR));
     let [done, failed, retried] = [(); 3].map(|()| next(&worker));
     let short = start(&client, &["short".into()], |it| it.ttl = Duration::from_secs(3));
     fill(&client, "short".into(), 1);

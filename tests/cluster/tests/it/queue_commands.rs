@@ -164,8 +164,9 @@ fn the_jobs_of_a_dump_return_to_their_queue() {
         |cluster, text: &str| begin(cluster, &["load", "-", "--batch=1"]).finish(text.into());
 
     let loaded = load(&empty, &dump);
-    assert_eq!((loaded.stdout.as_str(), loaded.stderr.as_str()), ("loaded 8\n", ""));
+    assert_eq!((loaded.stdout.as_str(), loaded.stderr.as_str()), ("loaded 9\n", ""));
     assert_eq!(counts(&empty), [2, 1, 0, 1]);
+    assert_eq!(queue(&empty, "dead", &["--json"]).ok(), queue(&source, "dead", &["--json"]).ok());
     for value in ["first", "second"] {
         assert_eq!(queue(&empty, "run", &["--try", "--", "cat"]).ok(), value);
     }
@@ -174,7 +175,7 @@ fn the_jobs_of_a_dump_return_to_their_queue() {
     load(&occupied, &format!("_queues/a/job/1\tx\n_queues/a/b/{:032}\tx\n", 0)).ok();
     let loaded = load(&occupied, &dump);
     assert_eq!(loaded.stderr.matches("as ordinary keys").count(), 1, "{loaded:?}");
-    assert_eq!(loaded.ok(), "loaded 8\n");
+    assert_eq!(loaded.ok(), "loaded 9\n");
 }
 
 #[test]
