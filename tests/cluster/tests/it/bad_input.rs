@@ -152,7 +152,8 @@ fn a_config_file_says_what_flags_leave_open() {
 fn a_port_in_use_is_named_and_the_directory_let_go() {
     let stage = Stage::new();
     let mut seat = stage.seat("late");
-    let taken = TcpListener::bind(&seat.address).unwrap();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    seat.address = taken.local_addr().unwrap().to_string();
     seat.refuse().assert_refused("InvalidArgument", &[&seat.address.clone()]);
     seat.address = unused_address();
     seat.start();

@@ -123,7 +123,7 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
             .seats
             .iter()
             .map(|seat| std::fs::read_to_string(seat.data_dir.join("identity.json")).unwrap());
-        identities.filter(|text| text.contains("\"format\": 12")).count()
+        identities.filter(|text| text.contains("\"format\": 13")).count()
     };
     assert!(upgrade("status").ok().starts_with("feature level 0"));
     cluster.seats[2].kill();
