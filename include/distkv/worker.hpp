@@ -12,13 +12,11 @@
 #include <typeinfo>
 #include <vector>
 
-#if __has_include(<cxxabi.h>)
-// Including that header would declare `abi` in the program's global namespace.
+// Including <cxxabi.h> would declare `abi` in the program's global namespace.
 namespace distkv::detail {
 // NOLINTNEXTLINE(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp)
 extern "C" char *__cxa_demangle(const char *, char *, std::size_t *, int *);
 } // namespace distkv::detail
-#endif
 
 #include "error.hpp"
 #include "job.hpp"

@@ -11,7 +11,7 @@ from typing import Any, Unpack
 
 from . import _native
 from ._aio_queue import Job, receive
-from ._attempts import is_from_signal, is_stop, worker_started
+from ._attempts import describe, is_from_signal, is_stop, worker_started
 from ._errors import Error
 from ._worker import (
     CLEANUP_SECONDS,
@@ -149,4 +149,4 @@ class _Tasks:
             log_failure(job, error)
         # First, so that no job is claimed for the slot that becomes free.
         self._check_stop()
-        self._worker.finish(job, error)
+        self._worker.finish(job, None if error is None else describe(error))

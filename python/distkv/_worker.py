@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any, Protocol, TypeAlias, TypedDict, Unpack
 
 from . import _gevent
-from ._attempts import STOPS, worker_started
+from ._attempts import STOPS, describe, worker_started
 from ._errors import Error, InvalidArgumentError
 from ._native import Client, Job, to_bytes
 from ._types import Duration
@@ -170,4 +170,4 @@ class _Threads:
     def _finish(self, job: Job, error: BaseException | None) -> None:
         # First, so that no job is claimed for the slot that becomes free.
         self._check_stop()
-        self._worker.finish(job, error)
+        self._worker.finish(job, None if error is None else describe(error))

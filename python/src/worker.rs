@@ -47,9 +47,12 @@ impl Worker {
         guard(py, || self.client.run(py, || self.worker.next(), show))
     }
 
-    /// Reports that a handler has returned, or raised this exception.
-    fn finish(&self, py: Python<'_>, job: &Job, error: &Bound<'_, PyAny>) -> PyResult<()> {
-        guard(py, || job.outcome(error).map(|outcome| self.report(job, outcome)))
+    /// Reports that a handler has returned, or failed with this error.
+    fn finish(&self, py: Python<'_>, job: &Job, error: Option<String>) -> PyResult<()> {
+        guard(py, || {
+            self.report(job, error.map_or(JobOutcome::Done, JobOutcome::Failed));
+            Ok(())
+        })
     }
 
     /// Returns a job without using up an attempt.

@@ -3,6 +3,7 @@
 #define _XOPEN_SOURCE 700 /* NOLINT(bugprone-reserved-identifier): POSIX defines it */
 
 #include <signal.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "expect.h"
@@ -74,10 +75,15 @@ static void a_failure_is_printed_once(void)
     CHECK(printed != NULL && saved >= 0 && dup2(fileno(printed), STDERR_FILENO) >= 0);
     uint32_t attempts = 0;
     distkv_error *error = distkv_worker_run(worker, client, &mail, 1, NULL, stop_and_fail, &attempts);
+    /* A thread of the library writes the warning. */
+    char text[4096] = "";
+    for (int tries = 0; tries < 6000 && strstr(text, "server") == NULL; tries++) {
+        nanosleep(&(struct timespec){.tv_nsec = 10000000}, NULL);
+        CHECK(pread(fileno(printed), text, sizeof text - 1, 0) >= 0);
+    }
     CHECK(dup2(saved, STDERR_FILENO) >= 0 && close(saved) == 0);
     OK(error);
     CHECK(attempts == 1); /* the earlier runs used none */
-    char text[4096] = "";
     CHECK(pread(fileno(printed), text, sizeof text - 1, 0) > 0 && fclose(printed) == 0);
     const char *found = strstr(text, "no\\nserver");
     CHECK(found != NULL && strstr(found + 1, "no\\nserver") == NULL);
