@@ -11,7 +11,7 @@
 
 namespace {
 
-constexpr std::chrono::seconds patience{60};
+constexpr std::chrono::seconds wait_timeout{60};
 
 bool contains(const std::string &text, const char *part)
 {
@@ -61,10 +61,10 @@ void an_immediate_stop_uses_no_attempts(const distkv::client &client)
         if (++running == 4) {
             stop.request_now();
         }
-        lost += job.wait_lost(patience).value();
+        lost += job.wait_lost(wait_timeout).value();
     };
     client.work({"a", "b"}, handler, options, stop).value();
-    const auto job = client.queue("b").claim({patience}).value();
+    const auto job = client.queue("b").claim({wait_timeout}).value();
     CHECK(lost == 4 && job && job->attempts() == 1);
 }
 
