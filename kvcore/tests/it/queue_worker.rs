@@ -109,7 +109,8 @@ fn outcomes_are_stored_after_an_outage() {
     short.finish(&lost, Done);
     cluster.restart(0);
     eventually("all are stored", || counts(&client) == [0, 2, 0, 0]);
-    assert_eq!(next(&short).id(), lost.id());
+    let again = next(&short);
+    assert_eq!((again.id(), again.attempts()), (lost.id(), 2));
     assert_eq!(enqueue(&client, NOW), next(&worker).id());
     cluster.close();
 }

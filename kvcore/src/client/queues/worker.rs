@@ -21,6 +21,7 @@ use crate::types::{Error, Kind, Result};
 const MAX_QUEUES: usize = 64;
 /// A renewal can learn of a handler's own acknowledgement before the handler does. This is the wait for that reply.
 const OWN_REPLY: Duration = Duration::from_secs(1);
+const LOST: &str = "the claim was lost before the handler returned";
 
 /// A worker only moves forward through these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -218,13 +219,12 @@ impl Worker {
                     (JobOutcome::Failed(format!("the handler exceeded its time limit of {limit:?}")), false)
                 }
             };
-            let outcome = if !returned && job.holder.is_undelivered() {
-                JobOutcome::Released
-            } else {
-                outcome
-            };
             let ended = job.holder.was_ended_by_holder();
-            let was_lost = job.holder.detach().is_zero() && job.holder.outcome().is_none();
+            let was_lost = job.holder.detach().is_zero()
+                && job.holder.outcome().is_none()
+                && !*self.client.background.closing.borrow();
+            let is_unused = !returned && job.holder.is_undelivered();
+            let outcome = if is_unused { JobOutcome::Released } else { outcome };
             interrupt.send_replace(!returned);
             if !returned {
                 self.interrupted.lock().push(weak_slot);
@@ -236,14 +236,17 @@ impl Worker {
                     warn(&format!("failed: {}", error_text(error)));
                 }
                 _ if outcome != JobOutcome::Released || ended || job.holder.is_undelivered() => {}
-                _ if was_lost => warn(
-                    "the claim was lost before the handler returned; unless the job was deleted, it will run again",
-                ),
+                _ if was_lost => warn(&format!("failed: {LOST}")),
                 _ if !returned => warn(
                     "the worker stopped before the handler returned, so the job will run again; see stop_timeout",
                 ),
                 _ => {}
             }
+            let outcome = match outcome {
+                // The attempt counts, as it does if the claim expires before this is stored.
+                JobOutcome::Released if was_lost => JobOutcome::Failed(LOST.into()),
+                outcome => outcome,
+            };
             // The handler may have tried to end the job without reaching the store.
             let (outcome, delay) = job.holder.outcome().unwrap_or((outcome, None));
             (!ended).then(|| (Job { backoff: delay.unwrap_or(job.backoff), ..job }, outcome))
