@@ -12,7 +12,8 @@
 //! On a full disk, flushes fail and RocksDB rejects writes while reads continue. It checks free
 //! space every five seconds and resumes once a memtable fits. A compaction that ran out of space is
 //! retried every second. Any other flush or compaction error is fatal (`error`,
-//! [`Engine::failure`]); `disk` reopens or salvages the database. `reclaim` frees the space of deleted keys.
+//! [`Engine::failure`]); `disk` reopens or salvages the database. `reclaim` frees the space of deleted keys,
+//! and `small_files` merges the files that short runs leave.
 //!
 //! `view` provides point-in-time reads, and `export` and `import` transfer state as SST files.
 //! `run_writer` writes such a file pair by pair, on Linux through `spool`.
@@ -26,6 +27,7 @@ mod import;
 mod options;
 mod reclaim;
 mod run_writer;
+mod small_files;
 #[cfg(target_os = "linux")]
 mod spool;
 mod stopped;
@@ -108,6 +110,7 @@ impl RocksEngine {
         let rocks = Rocks::open_cf_descriptors(&options, dir, families)
             .map_err(|error| error::on_open(error, dir))?;
         import::remove_remains(dir)?;
+        small_files::merge(&rocks)?;
         let mut writes = WriteOptions::default();
         writes.disable_wal(true);
         // Rather than to wait, whoever writes hears that it would have to.

@@ -10,7 +10,7 @@ use itertools::Itertools;
 use rocksdb::properties::BACKGROUND_ERRORS;
 
 use super::options::MIB;
-use super::{RocksEngine, backlog, error, handle, options};
+use super::{Rocks, RocksEngine, backlog, error, handle, options};
 use crate::engine::Family;
 use crate::types::{Error, Kind, Result};
 
@@ -53,8 +53,7 @@ impl Reclaim {
         match compact(engine, Family::Data, 1, stall, wanted) {
             Ok(complete) => self.attempted.store(complete, Ordering::SeqCst),
             Err(error) => {
-                let free = rustix::fs::statvfs(engine.database.path())
-                    .map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
+                let free = free_bytes(&engine.database);
                 let refused = deleted && failed_before && error.kind() == Kind::StorageFull;
                 self.needs_reopen.fetch_or(refused && free >= REOPEN_BYTES, Ordering::SeqCst);
                 return Err(error);
@@ -62,6 +61,11 @@ impl Reclaim {
         }
         Ok(())
     }
+}
+
+/// The free space on the database's disk; 0 if it is unknown.
+pub(super) fn free_bytes(database: &Rocks) -> u64 {
+    rustix::fs::statvfs(database.path()).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize))
 }
 
 /// Raises the limit of level 0 if it is near, until the database is reopened. Returns the limit to keep to.
