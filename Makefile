@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-crate test-packages test-kotlin test-swift \
-	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
+	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-counter bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
@@ -445,6 +445,9 @@ bench-isolation: $(BINARY) ## measure a light user beside each kind of misbehavi
 bench-transactions: $(BINARY) ## compare two-key transactions with etcd's (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --loads commits,transfers --in-flight 1,256 --seconds 5 --rounds 3
 
+bench-counter: build ## run transactions on one counter from 64 clients, of which none may fail (15 seconds)
+	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/counter.py
+
 bench-groups: $(BINARY) ## compare transactions and scans within a key group with etcd's (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) --loads group-commits,group-transfers --in-flight 1,256 --seconds 3 --warm-up 0.5 --rounds 2
 	$(COMPARE) --loads group-scans --in-flight 1 --clients 64 --seconds 3 --warm-up 0.5 --rounds 2
@@ -464,7 +467,7 @@ bench-large: SYSTEMS ?= distkv,etcd
 bench-large: $(BINARY) ## compare gets on 10 million keys with etcd's (ETCD_BIN or PATH; 20 minutes, 18 GiB of disk): SYSTEMS=distkv,etcd
 	$(COMPARE) --systems $(SYSTEMS) --loads gets --keys 10000000 --in-flight 256 --warm-up 35 --runs 3
 
-bench-queues: $(BINARY) ## check the targets for 8 consumers, for the worker, and for claims with a million jobs waiting or done (2 minutes)
+bench-queues: $(BINARY) ## check the targets for 8 consumers, for the worker, and for claims with a million jobs waiting or done
 	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) queues
 
 bench-coordination: PARTS ?= latency handover fanout idle expiry

@@ -18,7 +18,7 @@ use crate::rpc::waits::Wait;
 use crate::types::transaction::{Access, AttemptId, behind};
 use crate::types::{Bug, PartitionId, limits, planted};
 
-/// How often a waiter checks its condition without being woken. Reservations expire silently.
+/// How often a waiter checks its condition without being woken.
 const POLL: Duration = Duration::from_millis(25);
 
 /// The lock table of one replica. Cheap to clone; clones share it.

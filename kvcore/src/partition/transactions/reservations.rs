@@ -3,16 +3,20 @@
 //! The leader holds back a write that conflicts with the reservation of an older operation. Nothing depends on that for
 //! safety, so reservations live only in the leader's memory and expire quickly. An operation waits only for older ones
 //! and holds no locks meanwhile, so waiting cannot deadlock. One that has waited for long makes itself exempt.
+//!
+//! Each waits for the youngest of those that hold it back. So a release wakes one of the waiters for a key, however many there are.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::footprint::Footprint;
 use super::locks::Locks;
+use crate::rpc::waits::Wait;
 use crate::types::transaction::{Access, Priority};
 use crate::types::{Budget, Owner, Room};
 
@@ -34,7 +38,32 @@ pub(in crate::partition) struct Reservations {
 struct Reservation {
     footprint: Arc<Footprint>,
     expires: Instant,
+    /// Signalled when it is removed, or is to expire earlier.
+    changed: Arc<Notify>,
     _room: Room,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.changed.notify_waiters();
+    }
+}
+
+/// The youngest reservation that holds back an operation.
+fn predecessor(
+    all: &mut BTreeMap<Priority, Reservation>,
+    priority: Priority,
+    footprint: impl FnOnce() -> Arc<Footprint>,
+) -> Option<&Reservation> {
+    if priority == priority.exempt() || all.range(..priority).next().is_none() {
+        return None;
+    }
+    let (footprint, now) = (footprint(), Instant::now());
+    while let Some(oldest) = all.first_entry().filter(|it| it.get().expires <= now) {
+        oldest.remove();
+    }
+    let mut older = all.range(..priority).rev().map(|(_, older)| older);
+    older.find(|it| it.expires > now && it.footprint.conflicts_with(&footprint))
 }
 
 /// Releases a reservation when dropped.
@@ -61,11 +90,19 @@ impl Reservations {
     ) {
         self.locks.note_used();
         let (mut all, now) = (self.all.lock(), Instant::now());
-        all.retain(|of, reservation| *of != priority && reservation.expires > now);
+        all.remove(&priority);
         let bytes: usize = footprint.accesses().map(Access::weight).sum();
-        if let Ok(room) = self.budget.take_for(owner, bytes.max(BYTES / COUNT)) {
+        let take = || self.budget.take_for(owner, bytes.max(BYTES / COUNT));
+        let room = take().or_else(|_| {
+            all.retain(|_, reservation| reservation.expires > now);
+            take()
+        });
+        if let Ok(room) = room {
             let expires = now + hold.min(LONGEST_HOLD);
-            all.insert(priority, Reservation { footprint, expires, _room: room });
+            all.insert(
+                priority,
+                Reservation { footprint, expires, changed: Arc::default(), _room: room },
+            );
         }
     }
 
@@ -80,17 +117,38 @@ impl Reservations {
         hold: Duration,
     ) -> bool {
         self.add(owner, priority, footprint.clone(), 2 * TURN_WAIT);
-        let free = || {
-            let blocked = self.locks.blocks(footprint.accesses())
-                || self.hold_back(priority, || footprint.clone());
-            (!blocked).then_some(())
-        };
-        let granted = self.locks.wait(Instant::now() + wait.min(TURN_WAIT), free).await.is_some();
+        let deadline = Instant::now() + wait.min(TURN_WAIT);
+        let granted = self.wait_for_turn(priority, &footprint, deadline).await;
         // It may have been released meanwhile.
         if let Some(own) = self.all.lock().get_mut(&priority) {
-            own.expires = Instant::now() + hold.min(LONGEST_HOLD);
+            let expires = Instant::now() + hold.min(LONGEST_HOLD);
+            if expires < std::mem::replace(&mut own.expires, expires) {
+                own.changed.notify_waiters();
+            }
         }
         granted
+    }
+
+    async fn wait_for_turn(
+        &self,
+        priority: Priority,
+        footprint: &Arc<Footprint>,
+        deadline: Instant,
+    ) -> bool {
+        let unlocked = || (!self.locks.blocks(footprint.accesses())).then_some(());
+        loop {
+            let older = predecessor(&mut self.all.lock(), priority, || footprint.clone())
+                .map(|it| (it.changed.clone().notified_owned(), it.expires));
+            match older {
+                None if unlocked().is_some() => return true,
+                _ if Instant::now() >= deadline => return false,
+                None => _ = self.locks.wait(deadline, unlocked).await,
+                Some((changed, expires)) => {
+                    let _waiting = Wait::Locks.begin();
+                    drop(tokio::time::timeout_at(deadline.min(expires), changed).await);
+                }
+            }
+        }
     }
 
     /// The start time for an operation that arrives now. It is younger than all that have reserved, whatever their clocks said.
@@ -107,19 +165,11 @@ impl Reservations {
         priority: Priority,
         footprint: impl FnOnce() -> Arc<Footprint>,
     ) -> bool {
-        let mut all = self.all.lock();
-        if priority == priority.exempt() || all.range(..priority).next().is_none() {
-            return false;
-        }
-        let (footprint, now) = (footprint(), Instant::now());
-        all.retain(|_, reservation| reservation.expires > now);
-        all.range(..priority).any(|(_, older)| older.footprint.conflicts_with(&footprint))
+        predecessor(&mut self.all.lock(), priority, footprint).is_some()
     }
 
     pub(in crate::partition) fn release(&self, priority: Priority) {
-        if self.all.lock().remove(&priority).is_some() {
-            self.locks.wake();
-        }
+        self.all.lock().remove(&priority);
     }
 
     pub(in crate::partition) fn release_on_drop(&self, priority: Priority) -> Release<'_> {
@@ -129,6 +179,11 @@ impl Reservations {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
+    use futures::stream::FuturesUnordered;
+    use futures::{FutureExt, StreamExt, future};
+
     use super::*;
 
     fn writing(key: &[u8]) -> Arc<Footprint> {
@@ -158,6 +213,39 @@ mod tests {
         assert_eq!(reservations.after_all(12_000), 12_000);
         tokio::time::advance(LONGEST_HOLD).await;
         assert_eq!(reservations.after_all(4_000), 4_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_release_wakes_a_bounded_number_of_waiters() {
+        const WAITERS: u64 = 500;
+        let (reservations, polls) = (&Reservations::new(Locks::default()), &Cell::new(0));
+        let nth = |began_ms| Priority { began_ms, nonce: 0 };
+        let mut waiters = FuturesUnordered::from_iter((1..=WAITERS).map(|age| {
+            let turn =
+                reservations.take_turn(Owner::NONE, nth(age), writing(b"a"), TURN_WAIT, TURN_WAIT);
+            let mut turn = turn.map(move |granted| (age, granted)).boxed();
+            future::poll_fn(move |context| {
+                polls.set(polls.get() + 1);
+                turn.poll_unpin(context)
+            })
+        }));
+        for age in 1..=WAITERS {
+            assert_eq!(waiters.next().await, Some((age, true)));
+            assert_eq!(waiters.next().now_or_never().flatten(), None);
+            reservations.release(nth(age));
+        }
+        assert!(polls.get() < 5 * WAITERS, "{}", polls.get());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiter_gets_its_turn_when_a_reservation_expires() {
+        let (reservations, begun) = (Reservations::new(Locks::default()), Instant::now());
+        let turn = |began_ms| {
+            let priority = Priority { began_ms, nonce: 0 };
+            reservations.take_turn(Owner::NONE, priority, writing(b"a"), TURN_WAIT, TURN_WAIT / 5)
+        };
+        assert_eq!(future::join_all([1, 2, 3].map(turn)).await, [true; 3]);
+        assert_eq!(begun.elapsed(), 2 * TURN_WAIT / 5);
     }
 
     #[tokio::test(start_paused = true)]
