@@ -24,8 +24,10 @@ use crate::types::{Bug, Consistency, Result, planted};
 /// The longest that expiry delays an operation, and the longest that it waits for a transaction's lock.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const LOCK_WAIT: Duration = Duration::from_millis(250);
-/// Keys per command. These are outside the node's limit, and other writes wait behind each.
+/// Keys per command outside the node's limit. Other writes wait behind each.
 const COMMAND_KEYS: usize = 2 * KEYS;
+/// Once a page has met so many overdue keys, they count towards that limit.
+const MASS_EXPIRY: usize = MOST_KEYS;
 /// Up to so many records are looked up in memory before another thread is asked.
 const INLINE_KEYS: usize = 16;
 
@@ -121,7 +123,7 @@ impl Replica {
             let found = keys.iter().zip(self.records(keys).await?);
             let due = found.filter(|(_, record)| is_due(record, now));
             let due = due.map(|(key, _)| Bytes::copy_from_slice(key)).collect();
-            self.delete_due(due, deadline).await?;
+            self.delete_due(due, false, deadline).await?;
             for span in spans {
                 self.expire_span(span, now, deadline).await?;
             }
@@ -135,7 +137,7 @@ impl Replica {
         let prefix = keys::expiry(self.group().tag().group, &[]).len();
         let (mut range, reverse) = (self.record_range(span), span.reverse);
         let measure = Measure::of(span.pairs.saturating_add(KEYS).min(MOST_KEYS), KEY_BYTES);
-        let (mut live, mut live_bytes) = (0, 0);
+        let (mut live, mut live_bytes, mut overdue) = (0, 0, 0);
         while !range.is_empty() && live <= span.pairs && live_bytes <= span.bytes {
             let (view, rest) = (self.group().look(|| self.engine.view())?, range.clone());
             let read = self.readers.read(move || view.page(Family::Meta, rest, reverse, measure));
@@ -152,7 +154,8 @@ impl Replica {
             {
                 break;
             }
-            let logged = self.delete_due(due, deadline).await?;
+            overdue += due.len();
+            let logged = self.delete_due(due, overdue >= MASS_EXPIRY, deadline).await?;
             match page.items.last().filter(|_| logged && page.more) {
                 Some(last) if reverse => range.end = last.key.to_vec(),
                 Some(last) => range.start = [last.key.as_ref(), &[0]].concat(),
@@ -164,10 +167,15 @@ impl Replica {
 
     async fn page_ends_before(&self, span: &Span, key: &[u8]) -> Result<bool> {
         let (group, reverse) = (self.group().tag().group, span.reverse);
-        let (view, (range, measure)) =
+        let (view, (mut range, measure)) =
             (self.group().look(|| self.engine.view())?, span.bounds(group));
+        let key = keys::data(group, key);
+        match reverse {
+            true => range.start.clone_from(&key),
+            false => range.end = [key.as_slice(), &[0]].concat(),
+        }
         let read = self.readers.read(move || view.page(Family::Data, range, reverse, measure));
-        let (page, key) = (self.sound(read.await)?, keys::data(group, key));
+        let page = self.sound(read.await)?;
         let before = |last: &Item| if reverse { last.key > key } else { last.key < key };
         Ok(page.more && page.items.last().is_some_and(before))
     }
@@ -183,7 +191,7 @@ impl Replica {
     }
 
     /// Logs the expiry of keys. False if that was not possible by the deadline.
-    async fn delete_due(&self, due: Vec<Bytes>, deadline: Instant) -> Result<bool> {
+    async fn delete_due(&self, due: Vec<Bytes>, limited: bool, deadline: Instant) -> Result<bool> {
         let Some(longest) = due.iter().map(Bytes::len).max() else { return Ok(true) };
         self.term()?;
         if self.sweeper.limit.is_suspended()
@@ -192,13 +200,14 @@ impl Replica {
         {
             return Ok(false);
         }
+        let (most, counted) = if limited { (KEYS, KEYS) } else { (COMMAND_KEYS, 0) };
         let logged = async {
             let _permit = self.sweeper.on_access.acquire().await;
-            for keys in due.chunks((KEY_BYTES / longest.max(1)).clamp(1, COMMAND_KEYS)) {
+            for keys in due.chunks((KEY_BYTES / longest.max(1)).clamp(1, most)) {
                 // New transactions on these keys wait here too, so the locks drain.
                 let locked = || self.locks.blocks(keys.iter().map(|key| Access::Write(key)));
                 self.locks.wait(Instant::now() + LOCK_WAIT, || (!locked()).then_some(())).await;
-                self.expire(keys.to_vec(), 0, None).await.ok()?;
+                self.expire(keys.to_vec(), counted, None).await.ok()?;
             }
             Some(())
         };

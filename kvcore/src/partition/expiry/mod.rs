@@ -5,6 +5,7 @@
 //! - `sweep` finds due keys at the leader and proposes their deletion, within the node's `limit`.
 //! - `access` does so for the keys of an operation that comes before the sweep.
 //! - `earliest` tells both whether any key can be due.
+//! - `backpressure` slows writers while the sweep is behind.
 //! - `waiters` queues requests for a held lock at the leader. It is advisory and not replicated.
 //! - `inspect` lists leases for operators, and `acquisitions` knows the age of locks.
 //!
@@ -13,6 +14,7 @@
 mod access;
 mod acquisitions;
 pub(super) mod apply;
+mod backpressure;
 mod earliest;
 mod inspect;
 pub(super) mod leases;

@@ -15,18 +15,19 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::apply::State;
+use super::backpressure::Backpressure;
 use super::earliest::Earliest;
 use super::leases::{LeaseState, Leases};
 use super::limit::ExpiryLimit;
 use crate::engine::{Family, keys};
-use crate::partition::elapsed::Stamper;
+use crate::partition::elapsed::{Stamper, micros};
 use crate::partition::records;
 use crate::partition::replica::Replica;
 use crate::partition::transactions::TURN_WAIT;
 use crate::types::coordination::Coordination;
-use crate::types::expiry::LeaseId;
+use crate::types::expiry::{Expiry, LeaseId};
 use crate::types::transaction::Access;
-use crate::types::{Error, Outcome, Owner, ReplicaId, Result};
+use crate::types::{Error, Mutation, Outcome, Owner, ReplicaId, Result};
 
 /// Keys per command: under the node's limit, and at most. Their bytes at most.
 pub(super) const KEYS: usize = 128;
@@ -34,6 +35,8 @@ pub(super) const MOST_KEYS: usize = 1000;
 pub(super) const KEY_BYTES: usize = 256 * 1024;
 /// Commands that operations have in flight for their overdue keys. More would fill the proposal queue.
 const ON_ACCESS: usize = 256;
+/// The sweep is behind if the keys that it deletes were due this long ago.
+const MAX_LAG: Duration = Duration::from_secs(1);
 /// A new leader gives the holders of earlier leases this long to find it and renew. So does one that was stalled.
 const GRACE: Duration = Duration::from_secs(3);
 const STALL: Duration = Duration::from_secs(1);
@@ -53,6 +56,7 @@ pub(in crate::partition) struct Sweeper {
     pub(super) leases: Leases,
     pub(super) acquisitions: super::acquisitions::Acquisitions,
     expiries_set: Arc<AtomicUsize>,
+    backpressure: Backpressure,
     /// Held while due keys are deleted.
     running: tokio::sync::Mutex<()>,
     serving: Mutex<Option<Serving>>,
@@ -100,6 +104,7 @@ impl Sweeper {
             leases: state.leases.clone(),
             acquisitions: state.acquisitions.clone(),
             expiries_set: state.set.clone(),
+            backpressure: Backpressure::default(),
             running: tokio::sync::Mutex::default(),
             serving: Mutex::default(),
             attaching: Arc::default(),
@@ -134,6 +139,27 @@ impl Replica {
         let earliest = self.sweeper.earliest.deadline();
         earliest.is_some_and(|deadline| self.time_until(deadline).is_zero())
             || self.has_deadlines() && self.sweeper.stamper.tick_is_due()
+    }
+
+    /// Delays a write that gives keys a TTL while the sweep is behind. Locks, claims and renewals never wait.
+    ///
+    /// # Errors
+    /// `Overloaded` if the sweep makes no room in time.
+    pub async fn admit_ttls(&self, mutation: &Mutation) -> Result<()> {
+        let has_ttl = |expiry: &Expiry| matches!(expiry, Expiry::After(_) | Expiry::KeepOr(_));
+        let ttls = match mutation {
+            Mutation::Coordinate(Coordination::Increment { ttl: Some(_), .. }) => 1,
+            _ => mutation.expiries().map_or(0, |all| all.iter().filter(has_ttl).count()),
+        };
+        let backpressure = &self.sweeper.backpressure;
+        if ttls == 0 || backpressure.excess().is_none() {
+            return Ok(());
+        }
+        match mutation {
+            // Its transaction holds locks in other partitions.
+            Mutation::Prepare { .. } => backpressure.admit_now(ttls),
+            _ => backpressure.admit(ttls).boxed().await,
+        }
     }
 
     /// Logs the time.
@@ -189,14 +215,22 @@ impl Replica {
     ) -> Result<Option<Bytes>> {
         let expiries_set = || self.sweeper.expiries_set.load(Ordering::Relaxed);
         let (mut left, mut seen) = (None, expiries_set());
+        let (backpressure, mut throttle) = (&self.sweeper.backpressure, None);
         loop {
             let before = std::mem::replace(&mut seen, expiries_set());
-            let (most, counted) = step(seen.wrapping_sub(before));
+            let excess = backpressure.excess().unwrap_or(0);
+            let (most, counted) = step(seen.wrapping_sub(before).max(excess));
             let (index, keys): (Vec<_>, Vec<_>) =
                 self.index(range.clone(), most).await?.into_iter().unzip();
             let Some(last) = index.last() else { return Ok(left) };
             range.start = [last.as_ref(), &[0]].concat();
+            if ended.is_none() && throttle.is_none() {
+                let [deadline, _] = records::numbers(last)?;
+                let is_behind = self.elapsed_time().saturating_sub(deadline) > micros(MAX_LAG);
+                throttle = is_behind.then(|| backpressure.throttle());
+            }
             let skipped = self.expire(keys.clone(), counted, ended).await?;
+            throttle.iter().for_each(|it| it.swept(keys.len()));
             if skipped {
                 // Without a reservation, a steady stream of transactions could keep a key locked for ever.
                 let locked = |key: &Bytes| self.locks.blocks([Access::Write(key)].into_iter());

@@ -88,6 +88,7 @@ impl Replica {
                 }
             }
         }
+        self.admit_ttls(&command.mutation).await?;
         self.write_in_turn(command, held, timeout / 2).await
     }
 

@@ -79,12 +79,15 @@ pub(super) async fn commit(
     let placement = part.writes.iter().map(|write| layout.leaf_of(write.key()));
     let (placement, mut others) = (placement.collect(), part.split(layout));
     *part = others.remove(&replica.partition()).unwrap_or_default();
+    // A client makes its own commits exempt from reservations, but not its batches.
+    let exempt_at = priority.is_none().then(|| begun + timeout / 4);
+    let priority = priority.unwrap_or_else(|| replica.new_priority());
     let mut coordinator = Coordinator {
         service,
         layout,
         replica,
         held: Arc::new((room, admit_part(&service.disk, part)?)),
-        priority: priority.unwrap_or_else(|| replica.new_priority()),
+        priority,
         command,
         others,
         placement,
@@ -93,6 +96,7 @@ pub(super) async fn commit(
         deadline: begun + timeout.mul_f32(0.9),
         contended: BTreeSet::new(),
     };
+    replica.admit_ttls(&coordinator.command.mutation).await?;
     let (mut pause, mut reserved) = (FIRST_PAUSE, service.outbox.reserved(coordinator.priority));
     let outcome = loop {
         let outcome = coordinator.attempt().await;
@@ -102,14 +106,21 @@ pub(super) async fn commit(
         }
         service.outbox.contended.fetch_add(1, Ordering::Relaxed);
         reserved.partitions.extend(&coordinator.contended);
+        // The wait counts towards the pause, because pausing in its turn would delay all who are behind it.
+        let next_attempt = Instant::now() + pause.min(left / 4);
         coordinator.reserve(true, left.min(2 * TURN_WAIT)).await;
-        tokio::time::sleep(pause.min(left / 4)).await;
+        tokio::time::sleep_until(next_attempt).await;
         pause = LONGEST_PAUSE.min(2 * pause);
+        if exempt_at.is_some_and(|at| at <= Instant::now()) {
+            coordinator.priority = priority.exempt();
+        }
     };
     if !matches!(outcome, Ok(Outcome::Committed { .. })) {
         coordinator.reserve(false, RELEASE_TIMEOUT.min(coordinator.left())).await;
     }
-    reserved.partitions.clear();
+    if coordinator.priority == priority {
+        reserved.partitions.clear();
+    }
     outcome
 }
 

@@ -118,6 +118,7 @@ pub(super) async fn serve(
     let priority = request.priority.map_or_else(|| replica.new_priority(), Into::into);
     trace_step(received);
     let held = Box::new((room, admitted, attaching));
+    replica.admit_ttls(&mutation).await?;
     let outcome = replica.try_write(Command::without_session(mutation), priority, held).await?;
     trace_step(applied);
     reply(&outcome)
