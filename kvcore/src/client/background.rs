@@ -28,6 +28,8 @@ pub(super) struct Background {
     tasks: Mutex<Option<JoinSet<()>>>,
     /// Whether a node has reported that a write removed an expiry.
     pub(super) removed_expiry: AtomicBool,
+    /// Whether a node has reported that all members take batches of puts with TTLs.
+    pub(super) batches_ttls: AtomicBool,
     pub(super) deletion_counts: DeletionCounts,
     /// The time and the counter in the latest job id.
     pub(super) latest_job: Mutex<(u64, u16)>,
@@ -46,6 +48,7 @@ impl Default for Background {
         Background {
             tasks: Mutex::new(Some(JoinSet::new())),
             removed_expiry: AtomicBool::default(),
+            batches_ttls: AtomicBool::default(),
             deletion_counts: DeletionCounts::default(),
             latest_job: Mutex::default(),
             unfinished: Unfinished::default(),

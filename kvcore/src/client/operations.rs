@@ -284,7 +284,7 @@ impl Client {
             (Some(partition), Mutation::Put { key, value, if_revision: None })
                 if batcher::takes(&key, &value) =>
             {
-                self.share(partition, (key, value), room, timeout).await
+                self.share(partition, (key, value), None, room, timeout).await
             }
             // Apart, so that the others are small.
             (partition, mutation) => Box::pin(self.settle(partition, mutation, timeout)).await,
@@ -428,6 +428,9 @@ impl Client {
                 if let Way::Routed(router) = &self.way {
                     router.heard(partition, &executed);
                 }
+                if executed.batches_ttls {
+                    self.background.batches_ttls.store(true, Ordering::Relaxed);
+                }
                 if executed.had_expiry {
                     self.background.removed_expiry.store(true, Ordering::Relaxed);
                 }
@@ -445,10 +448,16 @@ impl Client {
 /// A command as it is sent.
 fn to_send(partition: Option<PartitionId>, command: Command) -> message::Execute {
     let mut execute = message::Execute::from(command);
-    if let (Some(execute::Operation::Batch(batch)), Some(partition)) =
-        (&mut execute.operation, partition)
-    {
-        batch.partition = partition.0.into();
+    match (&mut execute.operation, partition) {
+        (Some(execute::Operation::Batch(batch)), Some(to)) => batch.partition = to.0.into(),
+        // Only the commits of the batcher have no priority.
+        (Some(execute::Operation::CommitExpiring(commit)), Some(to))
+            if commit.priority.is_none() =>
+        {
+            let batch = message::Commit { partition: to.0.into(), ..std::mem::take(commit) };
+            execute.operation = Some(execute::Operation::BatchExpiring(batch));
+        }
+        _ => {}
     }
     execute
 }

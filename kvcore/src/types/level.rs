@@ -40,7 +40,7 @@ pub const QUOTAS: FeatureLevel = 10;
 /// Members can be ephemeral, change their zone and weight, and cancel a leave. The metadata schedules backups.
 pub const DEPLOYS: FeatureLevel = 11;
 
-/// Partitions log claims of several jobs.
+/// Partitions log claims of several jobs, and clients batch puts with TTLs.
 pub const CLAIM_BATCHES: FeatureLevel = 12;
 
 /// The highest level that this version supports.

@@ -131,6 +131,7 @@ const MESSAGES: &[(&str, &str, Needs)] = &[
     ("execute", r#"{"participate": {}}"#, Node),
     ("execute", r#"{"commit_expiring": {"writes": [{"key": "a2V5"}]}}"#, Write),
     ("execute", r#"{"coordinate": {"acquire": {"key": "a2V5"}}}"#, ReadWrite),
+    ("execute", r#"{"batch_expiring": {"writes": [{"key": "a2V5"}]}}"#, Write),
     ("execute", r#"{"commit_keeping": {"writes": [{"key": "a2V5"}]}}"#, Write),
     ("execute", r#"{"coordinate": {"increment": {"key": "a2V5"}}}"#, ReadWrite),
     ("execute", r#"{"coordinate": {"set_ttl": {"key": "a2V5"}}}"#, Write),

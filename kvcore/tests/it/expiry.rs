@@ -298,3 +298,32 @@ fn coordination_is_refused_until_the_upgrade_is_finalized() {
     all().into_iter().for_each(Result::unwrap);
     node.close().unwrap();
 }
+
+#[test]
+fn concurrent_puts_keep_their_own_ttls_also_if_their_partition_has_split() {
+    let cluster = Cluster::start(1, 1, true);
+    let (client, keys) = (thin(&cluster), crate::splits::keys("k", 200));
+    let days = |index: usize| Duration::from_secs(86_400) * (index as u32 + 1);
+    put_with(&client, "first", Expiry::After(HOUR)).unwrap();
+    for splits in [&[][..], &[0]] {
+        crate::splits::split(&thin(&cluster), splits);
+        // Each key is put twice, and the higher revision must win with its own TTL.
+        let puts = Vec::from_iter((0..2 * keys.len()).map(|nth| {
+            client.put_with(
+                keys[nth / 2].clone(),
+                "v".into(),
+                Expiry::After(days(nth)),
+                None,
+                long(),
+            )
+        }));
+        let revisions = Vec::from_iter(puts.into_iter().map(|put| put.wait().unwrap()));
+        for (index, key) in keys.iter().enumerate() {
+            let last = std::cmp::max_by_key(2 * index, 2 * index + 1, |nth| revisions[*nth]);
+            let ttl = client.ttl(key.clone(), long()).wait().unwrap().unwrap();
+            assert_eq!(ttl.revision, revisions[last]);
+            assert!(days(last).abs_diff(ttl.remaining.unwrap()) < days(0) / 2);
+        }
+    }
+    cluster.close();
+}

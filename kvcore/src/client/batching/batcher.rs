@@ -3,14 +3,15 @@
 //! A request costs the client and the replicas about the same whatever it carries. Puts that arrive
 //! while one is in flight are therefore sent together in the next. A lone put is sent immediately.
 //! The wait is bounded, so a stalled request does not block later puts. On a slow network,
-//! a `Pacer` spaces the requests instead.
+//! a `Pacer` spaces the requests instead. Puts with a TTL have their own batches, which are commits.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::Instant;
@@ -20,6 +21,8 @@ use super::waiter::{Answer, Sending, Waiter};
 use crate::client::operations::{Client, unexpected};
 use crate::client::retry::{LONGEST, WhenBlocked};
 use crate::rpc::pacer::{InFlight, Pacer};
+use crate::types::expiry::Expiry;
+use crate::types::transaction::Part;
 use crate::types::{Change, Error, Kind, Mutation, Outcome, PartitionId, Result, Room};
 
 /// The most that a batch takes: puts, and bytes of them.
@@ -33,7 +36,8 @@ const MAX_WAIT: Duration = Duration::from_millis(100);
 /// The puts of a client that wait to be sent. Cheap to clone.
 #[derive(Clone, Default)]
 pub(in crate::client) struct Batcher {
-    queues: Arc<Mutex<HashMap<PartitionId, Queue>>>,
+    /// By partition, and by whether the puts have a TTL.
+    queues: Arc<Mutex<HashMap<(PartitionId, bool), Queue>>>,
     convoys: Convoys,
     closed: watch::Sender<bool>,
 }
@@ -90,6 +94,7 @@ struct Gathered {
 struct Waiting {
     key: Bytes,
     value: Bytes,
+    ttl: Option<Duration>,
     deadline: Instant,
     /// None once he has been told.
     answer: Option<Answer<Outcome>>,
@@ -113,10 +118,6 @@ impl Waiting {
 
     fn change(&self) -> Change {
         Change::Put { key: self.key.clone(), value: self.value.clone() }
-    }
-
-    fn alone(&self) -> Mutation {
-        Mutation::Put { key: self.key.clone(), value: self.value.clone(), if_revision: None }
     }
 
     fn given_up(&self) -> bool {
@@ -172,6 +173,12 @@ impl Gathered {
     }
 }
 
+/// The writes of puts, with their TTLs.
+fn part<'a>(puts: impl Iterator<Item = &'a Waiting> + Clone) -> Part {
+    let expiries = puts.clone().map(|put| put.ttl.map_or(Expiry::Never, Expiry::After)).collect();
+    Part { expiries, ..Part::new([], puts.map(Waiting::change).collect()) }
+}
+
 /// Whether a put is small enough to share a call.
 pub(in crate::client) fn takes(key: &[u8], value: &[u8]) -> bool {
     key.len() + value.len() <= LARGE
@@ -184,16 +191,17 @@ impl Client {
         &self,
         partition: PartitionId,
         (key, value): (Bytes, Bytes),
+        ttl: Option<Duration>,
         room: Room,
         timeout: Duration,
     ) -> Result<Outcome> {
         let (tell, answer) = oneshot::channel();
         let deadline = Instant::now() + timeout.min(LONGEST);
-        let put = Waiting { key, value, deadline, answer: Some(Answer::Task(tell)), _room: room };
+        let put =
+            Waiting { key, value, ttl, deadline, answer: Some(Answer::Task(tell)), _room: room };
         match self.join(partition, put, MAX_WAIT.min(timeout / 4)) {
             Ok(_sending) => answer.await.unwrap_or_else(|_| Err(unexpected())),
-            // Apart, so that the others are small.
-            Err(put) => Box::pin(self.settle(Some(partition), put.alone(), timeout)).await,
+            Err(put) => self.put_unbatched(partition, &put, timeout).await,
         }
     }
 
@@ -208,7 +216,7 @@ impl Client {
     ) -> Arc<Sending> {
         let deadline = Instant::now() + timeout.min(LONGEST);
         let answer = Some(Answer::Waiter(waiter));
-        let put = Waiting { key, value, deadline, answer, _room: room };
+        let put = Waiting { key, value, ttl: None, deadline, answer, _room: room };
         self.join(partition, put, MAX_WAIT.min(timeout / 4)).unwrap_or_else(|put| {
             let client = self.clone();
             Sending::spawn(Box::pin(async move {
@@ -225,7 +233,7 @@ impl Client {
         max_wait: Duration,
     ) -> std::result::Result<Arc<Sending>, Box<Waiting>> {
         let mut queues = self.batcher.queues.lock();
-        let queue = queues.entry(partition).or_default();
+        let queue = queues.entry((partition, put.ttl.is_some())).or_default();
         let (batch, sending) = &queue.gathering;
         if let (Some(batch), Some(sending)) = (batch.upgrade(), sending.upgrade()) {
             let mut gathered = batch.gathered.lock();
@@ -309,10 +317,12 @@ impl Client {
         let mut attempts: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         let renew = |mutation: &mut Mutation| {
             let wanted = puts.iter().enumerate().filter(|(_, put)| !put.given_up());
-            let (places, changes): (Vec<usize>, Vec<Change>) =
-                wanted.map(|(place, put)| (place, put.change())).unzip();
+            let (places, wanted): (Vec<usize>, Vec<&Waiting>) = wanted.unzip();
             attempts.insert(places.len(), places);
-            *mutation = Mutation::Batch { changes };
+            *mutation = match part(wanted.iter().copied()) {
+                part if part.expiries.is_empty() => Mutation::Batch { changes: part.writes },
+                part => Mutation::Commit { part, votes: None, priority: None },
+            };
         };
         let left = deadline.saturating_duration_since(Instant::now());
         let none = Mutation::Batch { changes: Vec::new() };
@@ -324,6 +334,8 @@ impl Client {
             Ok(_) => Err(unexpected()),
             // A node may have narrower limits than this client: the affair of those who go beyond them.
             Err(error) if error.kind() == Kind::TooLarge => return puts,
+            // Nodes of older versions know no batches with TTLs.
+            Err(error) if error.kind() == Kind::Unsupported => return puts,
             // One forbidden key must not fail the puts that were batched with it.
             Err(error) if error.kind() == Kind::PermissionDenied => return puts,
             // Nor must one locked key.
@@ -348,6 +360,29 @@ impl Client {
         Vec::new()
     }
 
+    fn put_unbatched(
+        &self,
+        partition: PartitionId,
+        put: &Waiting,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Outcome>> {
+        if put.ttl.is_none() {
+            let (key, value) = (put.key.clone(), put.value.clone());
+            let put = Mutation::Put { key, value, if_revision: None };
+            return self.settle(Some(partition), put, timeout).boxed();
+        }
+        let (part, turn) = (part(std::iter::once(put)), self.turn(timeout));
+        let commit = Mutation::Commit { part, votes: None, priority: Some(turn.priority) };
+        let renew = move |commit: &mut Mutation| turn.renew(commit);
+        let commit =
+            self.settle_renewed(Some(partition), commit, WhenBlocked::Retry, timeout, renew);
+        let only = |outcome: Result<Outcome>| match outcome? {
+            Outcome::Batch { mut outcomes } => outcomes.pop().ok_or_else(unexpected),
+            _ => Err(unexpected()),
+        };
+        commit.map(only).boxed()
+    }
+
     async fn send_alone(
         &self,
         partition: PartitionId,
@@ -355,7 +390,7 @@ impl Client {
         in_flight: Option<InFlight>,
     ) {
         let left = put.deadline.saturating_duration_since(Instant::now());
-        let settled = self.settle(Some(partition), put.alone(), left);
+        let settled = self.put_unbatched(partition, &put, left);
         let Some(answer) = &mut put.answer else { return };
         tokio::select! {
             biased;

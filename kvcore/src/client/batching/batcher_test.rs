@@ -6,6 +6,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::client::Way;
+use crate::rpc::message::execute::Operation;
 use crate::rpc::message::reply;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Caller, Handler, Peer, convert};
@@ -27,10 +28,17 @@ struct Node {
 impl Handler for Node {
     fn handle(&self, _: &Arc<Caller>, request: request::Body, _: Duration) -> Answer {
         let request::Body::Execute(execute) = request else { panic!("{request:?}") };
+        if let Some(Operation::BatchExpiring(batch)) = &execute.operation {
+            assert_eq!((batch.partition, batch.expiries.len()), (3, batch.writes.len()));
+            if batch.writes.iter().any(|write| write.value.as_deref() == Some(b"old")) {
+                return Box::pin(async { Err(Error::new(Kind::Unsupported, "an older node")) });
+            }
+        }
         let put = || Outcome::Put { revision: self.revision.fetch_add(1, Ordering::Relaxed) };
         let (values, outcome) = match Command::try_from(execute).unwrap().mutation {
             Mutation::Put { value, .. } => (vec![value], put()),
-            Mutation::Batch { changes } => {
+            Mutation::Batch { changes }
+            | Mutation::Commit { part: Part { writes: changes, .. }, .. } => {
                 let outcomes = changes.iter().map(|_| put()).collect();
                 let values = changes.into_iter().map(|change| match change {
                     Change::Put { value, .. } => value,
@@ -62,6 +70,7 @@ impl Handler for Node {
 
 struct Setup {
     client: Client,
+    ttl: Option<Duration>,
     asked: mpsc::UnboundedReceiver<Vec<Bytes>>,
     answers: Arc<Semaphore>,
     losses: Arc<Semaphore>,
@@ -83,7 +92,7 @@ impl Setup {
         };
         let way = Way::Here(Peer::local(Arc::new(node), Arc::new(Caller::default())));
         let client = Client::new(way, Limits::default(), still::seam());
-        Setup { client, asked, answers, losses, call }
+        Setup { client, ttl: None, asked, answers, losses, call }
     }
 
     /// A put that is under way or waits to be.
@@ -96,11 +105,11 @@ impl Setup {
         value: &'static str,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Outcome>> {
-        let client = self.client.clone();
+        let (client, ttl) = (self.client.clone(), self.ttl);
         let mut put = async move {
             let pair = (Bytes::from_static(b"k"), Bytes::from_static(value.as_bytes()));
             let room = client.in_flight.take(1)?;
-            client.share(PartitionId(3), pair, room, timeout).await
+            client.share(PartitionId(3), pair, ttl, room, timeout).await
         }
         .boxed();
         assert!(poll!(&mut put).is_pending());
@@ -261,4 +270,25 @@ async fn batches_to_a_distant_node_are_pipelined() {
     let _next = (setup.put("b").await, setup.put("c").await);
     assert_eq!(setup.asked.recv().await.unwrap(), ["b", "c"]);
     assert_eq!(begun.elapsed(), Duration::from_millis(5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn puts_with_a_ttl_share_a_request_whose_retry_omits_the_cancelled() {
+    let mut setup = Setup { ttl: Some(MAX_WAIT), ..Setup::new(9) };
+    let (cancelled, second) = (setup.put("a").await, setup.put("b").await);
+    assert_eq!(setup.asked.recv().await.unwrap(), ["a", "b"]);
+    drop(cancelled);
+    setup.losses.add_permits(1);
+    setup.answers.add_permits(2);
+    assert_eq!(second.await.unwrap(), Outcome::Put { revision: 3 });
+    assert_eq!(setup.asked.recv().await.unwrap(), ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn puts_with_a_ttl_go_alone_to_an_older_node() {
+    let setup = Setup { ttl: Some(MAX_WAIT), ..Setup::new(9) };
+    let puts = [setup.put("old").await, setup.put("b").await];
+    setup.answers.add_permits(2);
+    let outcomes = futures::future::try_join_all(puts).await.unwrap();
+    assert_eq!(outcomes, [1, 2].map(|revision| Outcome::Put { revision }));
 }

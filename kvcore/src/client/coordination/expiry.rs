@@ -1,12 +1,14 @@
 //! Writes with TTLs, leases and fences, which are commits, and the calls that read and renew TTLs.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 
+use crate::client::batching::batcher;
 use crate::client::operations::{Attempt, Client, unexpected};
 use crate::client::transaction::commit::{fenced, nothing_applied};
 use crate::rpc::convert;
@@ -46,6 +48,19 @@ impl Client {
         if_revision: Option<Revision>,
         timeout: Duration,
     ) -> Result<Outcome> {
+        if let (Change::Put { key, value }, Expiry::After(ttl), None, None) =
+            (&change, expiry, &fence, if_revision)
+            && self.background.batches_ttls.load(Ordering::Relaxed)
+            && batcher::takes(key, value)
+            && let Some(partition) = self.layout.leaf_of(key)
+        {
+            self.limits.check_key(key)?;
+            self.limits.check_value(value)?;
+            check_ttl(ttl)?;
+            let (pair, room) =
+                ((key.clone(), value.clone()), self.in_flight.take(change.weight())?);
+            return self.share(partition, pair, Some(ttl), room, timeout).await;
+        }
         let condition = if_revision.map(|revision| Check::revision(change.key().clone(), revision));
         let part =
             Part { expiries: [expiry].into_iter().collect(), ..Part::new(condition, vec![change]) };

@@ -23,6 +23,17 @@ pub(in crate::client) struct Turn {
     pub(super) exempt_at: Instant,
 }
 
+impl Turn {
+    /// Updates the priority of a commit before each attempt.
+    pub(in crate::client) fn renew(self, commit: &mut Mutation) {
+        if let (Mutation::Commit { priority, .. }, true) =
+            (commit, Instant::now() >= self.exempt_at)
+        {
+            *priority = Some(self.priority.exempt());
+        }
+    }
+}
+
 impl Client {
     /// The turn of an operation that begins now.
     pub(in crate::client) fn turn(&self, timeout: Duration) -> Turn {
@@ -76,13 +87,7 @@ impl Client {
         let home = Some(part.home(&self.layout(timeout).await.map_err(nothing_applied)?));
         let (checks, read_only) = (part.checks.clone(), part.writes.is_empty());
         let commit = Mutation::Commit { part, votes: None, priority: Some(turn.priority) };
-        let renew = |commit: &mut Mutation| {
-            if let (Mutation::Commit { priority, .. }, true) =
-                (commit, Instant::now() >= turn.exempt_at)
-            {
-                *priority = Some(turn.priority.exempt());
-            }
-        };
+        let renew = |commit: &mut Mutation| turn.renew(commit);
         let (left, retry) =
             (deadline.saturating_duration_since(Instant::now()), WhenBlocked::Retry);
         let outcome = match attempt {

@@ -285,6 +285,7 @@ async fn write(
             execute::Operation::Commit(_)
             | execute::Operation::CommitExpiring(_)
             | execute::Operation::CommitKeeping(_)
+            | execute::Operation::BatchExpiring(_)
             | execute::Operation::Reserve(_)
             | execute::Operation::Participate(_),
         ) => {

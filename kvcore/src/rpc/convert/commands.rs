@@ -79,7 +79,8 @@ impl TryFrom<message::Execute> for Command {
             }
             execute::Operation::Commit(commit)
             | execute::Operation::CommitExpiring(commit)
-            | execute::Operation::CommitKeeping(commit) => Mutation::Commit {
+            | execute::Operation::CommitKeeping(commit)
+            | execute::Operation::BatchExpiring(commit) => Mutation::Commit {
                 part: part_of(&commit)?,
                 votes: None,
                 priority: commit.priority.map(Into::into),
@@ -126,6 +127,7 @@ fn commit(part: Part, priority: Option<Priority>) -> message::Commit {
         writes,
         priority: priority.map(Into::into),
         expiries: expiries_to_wire(&part.expiries),
+        partition: 0,
     }
 }
 

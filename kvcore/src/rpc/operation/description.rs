@@ -135,6 +135,7 @@ impl Route<'_> {
         match self {
             Self::Keys(many) => many.keys.len(),
             Self::Changes(batch) => batch.changes.len(),
+            Self::Part(_, Some(batch)) if !batch.expiries.is_empty() => batch.writes.len(),
             Self::Here
             | Self::Replica(..)
             | Self::Key(_)

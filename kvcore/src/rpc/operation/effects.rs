@@ -41,7 +41,10 @@ pub(crate) fn each_effect(execute: &Execute, visit: &mut dyn FnMut(&[u8], Effect
         Operation::Increment(it) => visit(&it.key, Effect::Store),
         Operation::Delete(it) => visit(&it.key, Effect::Exempt),
         Operation::Batch(it) => of_changes(&it.changes, &[], visit),
-        Operation::Commit(it) | Operation::CommitExpiring(it) | Operation::CommitKeeping(it) => {
+        Operation::Commit(it)
+        | Operation::CommitExpiring(it)
+        | Operation::CommitKeeping(it)
+        | Operation::BatchExpiring(it) => {
             of_changes(&it.writes, &it.checks, visit);
         }
         // This releases a reservation, which others may be waiting for.

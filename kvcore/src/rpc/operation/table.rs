@@ -203,14 +203,16 @@ fn describe_operation(operation: &Operation) -> Description<'_> {
             (counted(Label::Increment), ReadWrite(&it.key), level, Key(&it.key), Ambiguous)
         }
 
-        Operation::Commit(it) | Operation::CommitExpiring(it) | Operation::CommitKeeping(it) => {
+        Operation::Commit(it) | Operation::CommitExpiring(it) | Operation::CommitKeeping(it) | Operation::BatchExpiring(it) => {
             let keeps = |write: &message::WriteExpiry| matches!(write.expiry, Some(KeepOrTtlMs(_)));
             let level = match it.expiries.iter().any(|write| write.expiry.is_some()) {
                 true if it.expiries.iter().any(keeps) => Feature(KEEP_TTL, "a write that keeps a ttl"),
                 true => Feature(COORDINATION, "a ttl or lease"),
                 false => Feature(TRANSACTIONS, "a transaction"),
             };
-            (counted(Label::Commit), Commit(it), Some(level), Home(it), Ambiguous)
+            let is_batch = matches!(operation, Operation::BatchExpiring(_));
+            let route = if is_batch { Part(it.partition, Some(it)) } else { Home(it) };
+            (counted(Label::Commit), Commit(it), Some(level), route, Ambiguous)
         }
         Operation::Reserve(it) => {
             (counted(Label::Reserve), AsCommit(it.commit.as_ref()), None, Part(it.partition, it.commit.as_ref()), Ambiguous)
@@ -317,7 +319,8 @@ pub(crate) fn weight(execute: &Execute) -> usize {
         Some(
             Operation::Commit(commit)
             | Operation::CommitExpiring(commit)
-            | Operation::CommitKeeping(commit),
+            | Operation::CommitKeeping(commit)
+            | Operation::BatchExpiring(commit),
         ) => of_commit(commit),
         Some(Operation::Reserve(reserve)) => reserve.commit.as_ref().map_or(0, of_commit),
         Some(Operation::Validate(validate)) => validate.commit.as_ref().map_or(0, of_commit),

@@ -64,7 +64,7 @@ pub(super) async fn run(
     let named = Named { service, layout, partition, timeout };
     let leaf = match &execute.operation {
         // A retry must reach the leaf that has the first answer, although it may have fewer keys.
-        Some(Operation::Batch(_)) => {
+        Some(Operation::Batch(_) | Operation::BatchExpiring(_)) => {
             let command = [execute.session, execute.sequence].map(u64::to_le_bytes);
             Some(layout.descend(partition, Token::of(command.as_flattened())))
         }

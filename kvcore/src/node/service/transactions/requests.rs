@@ -7,7 +7,7 @@ use crate::node::context::KvService;
 use crate::partition::Replica;
 use crate::rpc::convert;
 use crate::rpc::message::{self, execute, executed};
-use crate::types::{Command, Layout, Owner, Result, Room};
+use crate::types::{Command, Layout, Owner, Result, Room, level};
 
 /// Runs an operation of a transaction, as the leader.
 pub(in crate::node::service) async fn transact(
@@ -36,7 +36,12 @@ pub(in crate::node::service) async fn transact(
             command.mutation = command.mutation.detached();
             let outcome =
                 coordinator::commit(service, layout, replica, command, room, timeout).await?;
-            return convert::executed(outcome, service.cluster.state().epoch());
+            let state = service.cluster.state();
+            let batches_ttls = state.level >= level::CLAIM_BATCHES;
+            return Ok(message::Executed {
+                batches_ttls,
+                ..convert::executed(outcome, state.epoch())?
+            });
         }
     };
     Ok(service.cluster.executed(result))
