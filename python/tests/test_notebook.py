@@ -43,7 +43,8 @@ def test_cells_wait_and_await(kernel: Kernel, node: distkv.Node) -> None:
 def test_a_cell_that_waits_is_interrupted_and_the_next_one_runs(kernel: Kernel) -> None:
     manager, client = kernel
     run(client, "import distkv; node = distkv.Node(partitions=4); db = node.client()")
-    waits = client.execute("print('waiting', flush=True); node.wait_departed()")
+    # By default the kernel aborts the cells that arrive just after an error.
+    waits = client.execute("print('waiting', flush=True); node.wait_departed()", stop_on_error=False)
     while True:
         said = client.get_iopub_msg(timeout=60)
         if said["header"]["msg_type"] == "stream" and said["parent_header"].get("msg_id") == waits:
