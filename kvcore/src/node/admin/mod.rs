@@ -263,7 +263,7 @@ pub(super) async fn manage(
     let change = match asked.action {
         Some(manage::Action::Leave(leave)) => {
             let node = NodeId(leave.node);
-            let (state, alive) = (cluster.state(), present(cluster).await);
+            let (state, alive) = (cluster.state(), present(cluster, timeout).await);
             let voting = cluster.metadata.group().voters().voters;
             let checked =
                 tokio::task::spawn_blocking(move || check_leave(&state, &voting, node, &alive));
@@ -300,8 +300,9 @@ pub(super) async fn manage(
         },
         Some(manage::Action::Rescale(change)) => {
             let Rescale { replication_factor, auto_split, split_size } = change.into();
-            if let Some(factor) = replication_factor {
-                scaling::check_factor(&cluster.state(), factor, &present(cluster).await)?;
+            let state = cluster.state();
+            if replication_factor.is_some_and(|it| usize::from(it) < state.replication_factor()) {
+                scaling::check_lower_factor(&state, &present(cluster, timeout).await)?;
             }
             Change::Rescale { replication_factor, auto_split, split_size }
         }
@@ -337,13 +338,13 @@ pub(super) async fn manage(
     Ok(message::Managed { tuning: json(&state.tuning)?, scaling: json(&state.scaling())? })
 }
 
-/// The members that can be reached, if need be by trying once more: one that has come just now may have no link yet.
-async fn present(cluster: &ClusterView) -> BTreeSet<NodeId> {
+/// The reachable members. Dials the others, since a new member may have no link yet, for at most half of `timeout`.
+async fn present(cluster: &ClusterView, timeout: Duration) -> BTreeSet<NodeId> {
     let (state, mut present) = (cluster.state(), cluster.reachable());
     let missing = state.active().map(|it| &it.node).filter(|node| !present.contains(node));
     let dials = missing.map(|node| {
         let peer = cluster.pool.node(*node);
-        async move { peer.connect(DIAL).await.is_ok().then_some(*node) }
+        async move { peer.connect(DIAL.min(timeout / 2)).await.is_ok().then_some(*node) }
     });
     let found = futures::future::join_all(dials).await;
     present.extend(found.into_iter().flatten());

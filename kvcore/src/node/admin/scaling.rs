@@ -95,9 +95,8 @@ pub struct PlannedSplit {
 }
 
 /// Refuses to lower the replication factor while a node is down, which may have the replicas that would remain.
-pub(super) fn check_factor(state: &State, factor: u8, reachable: &BTreeSet<NodeId>) -> Result<()> {
-    let lower = usize::from(factor) < state.replication_factor();
-    match state.members.values().find(|it| lower && !it.dead && !reachable.contains(&it.node)) {
+pub(super) fn check_lower_factor(state: &State, reachable: &BTreeSet<NodeId>) -> Result<()> {
+    match state.members.values().find(|it| !it.dead && !reachable.contains(&it.node)) {
         None => Ok(()),
         Some(down) => {
             let message = "cannot lower the replication factor while a node is down; restart or remove it first";
