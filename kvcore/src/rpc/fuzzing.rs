@@ -85,9 +85,10 @@ pub fn carry(
         let call = last.call;
         let last = Packet { log_sequence: 0, frames: vec![last] };
         let packets = packets.into_iter().chain([last]).map(Ok);
-        let (outgoing, mut sent) = mpsc::channel(0);
+        let (outgoing, sent) = mpsc::channel(0);
         let carried = run(&link, serving, stream::iter(packets).chain(stream::pending()), outgoing);
         let answered = async {
+            let mut sent = sent.flatten();
             while let Some(parcel) = sent.next().await {
                 let mut frames = parcel.packet.frames.into_iter();
                 if let Some(answer) = frames.find(|frame| frame.call == call) {

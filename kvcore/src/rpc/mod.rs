@@ -35,7 +35,7 @@
 //!   RPCs.
 //! - [`message`] and [`convert`] define the wire format, and `operation` describes each request.
 //! - `cluster_time` estimates the members' clocks and the partitions' log times.
-//! - `pacer` decides whether batches are pipelined.
+//! - `pacer` decides whether batches are pipelined; `when_woken` saves needless polls.
 //! - `fuzzing` exposes the parsers to fuzz tests.
 
 mod accepted;
@@ -54,6 +54,7 @@ pub(crate) mod pacer;
 mod pool;
 mod security;
 pub(crate) mod waits;
+mod when_woken;
 
 pub use accepted::Accepted;
 pub use cluster_time::ClusterTime;

@@ -17,6 +17,7 @@ use super::socket::Socket;
 use super::{HTTP_FRAME, Incoming, Outgoing};
 use crate::rpc::link::activity::Activity;
 use crate::rpc::security::Security;
+use crate::rpc::when_woken::when_woken;
 use crate::types::access::Principal;
 use crate::types::config::check_address;
 use crate::types::{Error, Kind, Result};
@@ -79,7 +80,7 @@ pub(in crate::rpc) async fn dial(
     let incoming = framing::packets(body);
     Ok((
         outgoing,
-        incoming.take_until(async move { remote.invalidated().await }).boxed(),
+        incoming.take_until(when_woken(async move { remote.invalidated().await })).boxed(),
         principal,
     ))
 }

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::connection_limit::Slot;
 use crate::rpc::link::activity::{Active, Activity, Usage};
+use crate::rpc::when_woken::when_woken;
 use crate::types::os::NotInherited;
 use crate::types::{Owner, Result};
 
@@ -128,7 +129,8 @@ impl Connection {
     ) -> Connection {
         let stage = Arc::new(watch::Sender::new(Stage::Connected));
         let activity = Activity::default();
-        let patience = Box::pin(patience(stage.subscribe(), activity.begin(Usage::Call), stop));
+        let patience =
+            Box::pin(when_woken(patience(stage.subscribe(), activity.begin(Usage::Call), stop)));
         let bell = Doorbell { stage, activity, slot: Arc::new(slot) };
         Connection {
             _registration: NotInherited::new(&tcp),

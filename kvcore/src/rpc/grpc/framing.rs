@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 use super::decode::decode;
 use super::sending::holding;
 use super::{Incoming, Outgoing, PACKET, PREFIX};
-use crate::rpc::link::send_queue::Parcel;
+use crate::rpc::link::send_queue::{Parcel, Parcels};
 use crate::rpc::message::Packet;
 use crate::types::{Error, Kind, Result};
 
@@ -57,11 +57,11 @@ pub(super) fn response_body() -> (Outgoing, Body) {
 
 fn body(trailers: Option<HeaderMap>) -> (Outgoing, Body) {
     let (outgoing, parcels) = mpsc::channel(0);
-    (outgoing, Body::new(Encoder { parcels, trailers }))
+    (outgoing, Body::new(Encoder { parcels: parcels.flatten(), trailers }))
 }
 
 struct Encoder {
-    parcels: mpsc::Receiver<Parcel>,
+    parcels: stream::Flatten<mpsc::Receiver<Parcels>>,
     trailers: Option<HeaderMap>,
 }
 

@@ -61,7 +61,7 @@ async fn a_malformed_stream_ends_the_link_with_its_cause() {
 #[tokio::test]
 async fn trailers_end_a_response_with_their_status() {
     let (mut outgoing, mut body) = response_body();
-    outgoing.feed(packet(5).into()).await.unwrap();
+    outgoing.feed(stream::iter([packet(5).into()]).boxed()).await.unwrap();
     drop(outgoing);
     let mut frames = stream::poll_fn(|context| Pin::new(&mut body).poll_frame(context));
     assert!(frames.next().await.unwrap().unwrap().is_data());

@@ -15,6 +15,7 @@ use hyper::rt::{Sleep, Timer};
 use parking_lot::Mutex;
 
 use crate::rpc::link::activity::{Activity, Usage};
+use crate::rpc::when_woken::when_woken;
 
 /// Between two pings on a connection that is silent while something is under way.
 pub(super) const PING: Duration = Duration::from_millis(500);
@@ -44,7 +45,8 @@ impl Timer for Pings {
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        Box::pin(Due(Mutex::new(due(self.activity.clone(), self.accepted, deadline).boxed())))
+        let due = when_woken(due(self.activity.clone(), self.accepted, deadline));
+        Box::pin(Due(Mutex::new(due.boxed())))
     }
 
     fn now(&self) -> Instant {

@@ -32,6 +32,7 @@ use super::status::status;
 use crate::rpc::accepted::{Accepted, Registry};
 use crate::rpc::handler::{Handler, Origin};
 use crate::rpc::security::{Remote, Security};
+use crate::rpc::when_woken::when_woken;
 use crate::types::access::Principal;
 use crate::types::os::NotInherited;
 use crate::types::{Owner, Result};
@@ -172,7 +173,7 @@ impl Acceptor {
         };
         tokio::select! {
             ended = served.as_mut() => return ended.map_err(io::Error::other),
-            () = closing => served.as_mut().graceful_shutdown(),
+            () = when_woken(closing) => served.as_mut().graceful_shutdown(),
         }
         tokio::time::timeout(DRAIN, served).await?.map_err(io::Error::other)
     }

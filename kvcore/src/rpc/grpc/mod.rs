@@ -18,7 +18,7 @@
 use futures::channel::mpsc;
 use futures::stream::BoxStream;
 
-use super::link::send_queue::Parcel;
+use super::link::send_queue::Parcels;
 use super::message::Packet;
 use crate::types::{Result, limits};
 
@@ -42,8 +42,8 @@ pub(super) use connection::Door;
 pub(super) use dns::Names;
 pub(super) use listener::Transport;
 
-/// Packets to the other side. It takes the next one when the last has been taken off it.
-pub(super) type Outgoing = mpsc::Sender<Parcel>;
+/// Packets to the other side. It sends one stream of them after another.
+pub(super) type Outgoing = mpsc::Sender<Parcels>;
 /// Packets from the other side.
 pub(super) type Incoming = BoxStream<'static, Result<Packet>>;
 

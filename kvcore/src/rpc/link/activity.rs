@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// What a connection is used for.
@@ -32,9 +33,17 @@ impl State {
     }
 }
 
+#[derive(Default, Debug)]
+struct Shared {
+    state: Mutex<State>,
+    /// Notified when the count of calls, or of polls, rises from 0.
+    first_call: Notify,
+    first_poll: Notify,
+}
+
 /// What is under way over one connection. Cheap to clone; clones share the state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Activity(Arc<watch::Sender<State>>);
+pub(crate) struct Activity(Arc<Shared>);
 
 /// One thing that is under way until this is dropped.
 #[derive(Debug)]
@@ -43,54 +52,55 @@ pub(crate) struct Active(Activity, Usage);
 impl Activity {
     /// Notes that something more is under way.
     pub(crate) fn begin(&self, usage: Usage) -> Active {
-        self.0.send_if_modified(|state| {
-            *state.of(usage) += 1;
-            // Only whoever waits for the first is woken.
-            *state.of(usage) == 1
-        });
+        let mut state = self.0.state.lock();
+        *state.of(usage) += 1;
+        if *state.of(usage) == 1 {
+            drop(state);
+            self.first(usage).notify_waiters();
+        }
         Active(self.clone(), usage)
+    }
+
+    fn first(&self, usage: Usage) -> &Notify {
+        if usage == Usage::Call { &self.0.first_call } else { &self.0.first_poll }
     }
 
     /// Notes that a packet, or part of one, has arrived.
     pub(crate) fn note_received(&self) {
-        self.0.send_if_modified(|state| {
-            state.received = Some(Instant::now());
-            false
-        });
+        self.0.state.lock().received = Some(Instant::now());
     }
 
     /// When that last happened.
     pub(crate) fn last_received(&self) -> Option<Instant> {
-        self.0.borrow().received
+        self.0.state.lock().received
     }
 
     /// Marks the connection as one between two nodes, which is always in use.
     pub(crate) fn begin_between_nodes(&self) -> Active {
-        self.0.send_modify(|state| state.between_nodes = true);
+        self.0.state.lock().between_nodes = true;
         self.begin(Usage::Call)
     }
 
     pub(crate) fn is_between_nodes(&self) -> bool {
-        self.0.borrow().between_nodes
+        self.0.state.lock().between_nodes
     }
 
     /// Whether anything of that kind is under way.
     pub(crate) fn has(&self, usage: Usage) -> bool {
-        self.0.borrow().has(usage)
+        self.0.state.lock().has(usage)
     }
 
-    /// Waits until something of that kind is under way.
+    /// Waits until something of that kind has begun. It may have ended by then.
     pub(crate) async fn begun(&self, usage: Usage) {
-        // The sender is here, so the wait itself cannot fail.
-        drop(self.0.subscribe().wait_for(|state| state.has(usage)).await);
+        let notified = self.first(usage).notified();
+        if !self.has(usage) {
+            notified.await;
+        }
     }
 }
 
 impl Drop for Active {
     fn drop(&mut self) {
-        self.0.0.send_if_modified(|state| {
-            *state.of(self.1) -= 1;
-            false
-        });
+        *self.0.0.state.lock().of(self.1) -= 1;
     }
 }

@@ -5,7 +5,7 @@
 
 use futures::{Sink, SinkExt, Stream, StreamExt};
 
-use super::send_queue::Parcel;
+use super::send_queue::Parcels;
 use crate::rpc::convert;
 use crate::rpc::handler::Caller;
 use crate::rpc::message::{Frame, Hello, Packet, frame};
@@ -109,11 +109,11 @@ impl Identity {
 /// Sends one frame, in a packet of its own.
 pub(crate) async fn send<O>(outgoing: &mut O, body: frame::Body) -> Result<()>
 where
-    O: Sink<Parcel> + Unpin,
+    O: Sink<Parcels> + Unpin,
 {
     let packet = Packet { log_sequence: 0, frames: vec![Frame { call: 0, body: Some(body) }] };
     outgoing
-        .send(packet.into())
+        .send(futures::stream::iter([packet.into()]).boxed())
         .await
         .map_err(|_| unavailable("the connection closed before the handshake"))
 }

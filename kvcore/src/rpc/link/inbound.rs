@@ -1,6 +1,6 @@
 //! Runs the incoming requests of one link, within limits on their number and memory.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::rpc::convert;
 use crate::rpc::handler::{Caller, Handler, answer};
 use crate::rpc::message::{Execute, Request, execute, request};
 use crate::rpc::operation::{Description, Priority, Retry, describe};
-use crate::types::{Budget, Consistency, Error, Kind, Owner, Result, Room};
+use crate::types::{Budget, Error, Kind, Owner, Result, Room};
 
 /// Requests of each class that one link may have handled at once.
 const REQUESTS: usize = 4096;
@@ -116,7 +116,7 @@ pub(crate) struct Serving {
     waiting: Budget,
     tasks: JoinSet<()>,
     /// The tasks by their calls; of those that are done some may be left.
-    running: HashMap<u64, AbortHandle>,
+    running: BTreeMap<u64, AbortHandle>,
 }
 
 impl Serving {
@@ -136,7 +136,7 @@ impl Serving {
             others: Budget::new(REQUESTS),
             waiting: Budget::new(REQUESTS),
             tasks: JoinSet::new(),
-            running: HashMap::new(),
+            running: BTreeMap::new(),
         }
     }
 
@@ -173,7 +173,7 @@ impl Serving {
             .ok_or_else(|| Error::new(Kind::Unsupported, "this process does not serve requests"))?;
         let permit = self.permit(&body, bytes)?;
         let answer = match convert::node_id(request.relay_to) {
-            None if rarely_waits(&body) => {
+            None if is_polled_inline(&body) => {
                 let mut answer = answer(handler.as_ref(), &self.caller, body, timeout).boxed();
                 if let Some(result) = (&mut answer).now_or_never() {
                     self.link.respond(call, result, &permit);
@@ -245,13 +245,11 @@ impl Serving {
     }
 }
 
-/// Whether a request is usually answered from memory in less time than a task of its own would take.
-fn rarely_waits(body: &request::Body) -> bool {
-    match body {
-        request::Body::Confirm(_) => true,
-        request::Body::Execute(Execute {
-            operation: Some(execute::Operation::Get(get)), ..
-        }) => get.consistency != Consistency::Linearizable.number(),
-        _ => false,
-    }
+/// Whether a request may be answered from memory in less time than a task of its own would take.
+fn is_polled_inline(body: &request::Body) -> bool {
+    matches!(
+        body,
+        request::Body::Confirm(_)
+            | request::Body::Execute(Execute { operation: Some(execute::Operation::Get(_)), .. })
+    )
 }

@@ -25,15 +25,18 @@ use tokio::time::Instant;
 use self::activity::{Active, Activity, Usage};
 use self::inbound::{Permit, Serving};
 use self::pending::{Abandoned, Calls, OPEN_CALLS};
-use self::send_queue::{Lane, Parcel, Queue, Refusal};
+use self::send_queue::{Lane, Parcels, Queue, Refusal};
 use super::convert;
 use super::handler::Caller;
 use super::message::{Cancel, Frame, Packet, Reply, Request, frame, reply, request};
 use super::operation::{Priority, describe};
+use crate::rpc::when_woken::when_woken;
 use crate::types::{Error, Kind, NodeId, Result, limits};
 
 /// About the most that is put into one packet; a larger frame goes alone.
 pub(super) const PACKET_BYTES: usize = 256 * 1024;
+/// When the transport stops sending, the reader gets this long to report the cause.
+const CAUSE: Duration = Duration::from_millis(100);
 /// The longest that a call may wait, whatever it says.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(24 * 3600);
 
@@ -151,7 +154,7 @@ impl Link {
         let _active = self.activity.begin(usage);
         let pending = Pending { link: Arc::clone(self), call, answer, deadline, tell, _active };
         let frame = Frame { call, body: Some(frame::Body::Request(request)) };
-        match self.queue.push(lane, frame, None) {
+        match self.queue.push_sized(lane, bytes, frame, None) {
             Ok(()) => Ok(pending),
             Err(Refusal::Full) => Err(Error::new(
                 Kind::Overloaded,
@@ -195,7 +198,7 @@ impl Link {
         }
         let held = permit.hold(bytes)?;
         let frame = Frame { call, body: Some(frame::Body::Reply(reply)) };
-        match self.queue.push(lane, frame, Some(held)) {
+        match self.queue.push_sized(lane, bytes, frame, Some(held)) {
             Ok(()) | Err(Refusal::Closed) => Ok(()),
             Err(Refusal::Full) => Err(permit.refusal(bytes, self.queue.limit())),
         }
@@ -340,12 +343,12 @@ pub(super) async fn run<I, O>(
 ) -> Ending
 where
     I: Stream<Item = Result<Packet>> + Unpin,
-    O: Sink<Parcel> + Unpin,
+    O: Sink<Parcels> + Unpin,
 {
     let ending = tokio::select! {
-        ending = read(link, &mut serving, incoming) => ending,
-        ending = write(link, outgoing) => ending,
-        ending = link.ended() => ending,
+        ending = when_woken(read(link, &mut serving, incoming)) => ending,
+        ending = when_woken(write(link, outgoing)) => ending,
+        ending = when_woken(link.ended()) => ending,
     };
     link.end(ending.clone());
     serving.stop().await;
@@ -369,7 +372,11 @@ where
         }
         for Frame { call, body } in packet.frames {
             match body {
-                Some(frame::Body::Request(request)) => serving.take(call, request),
+                Some(frame::Body::Request(request)) => {
+                    serving.take(call, request);
+                    // Requests that are answered inline must not keep their replies from being sent.
+                    tokio::task::coop::consume_budget().await;
+                }
                 Some(frame::Body::Cancel(Cancel {})) => serving.give_up(call),
                 Some(frame::Body::Reply(Reply { body })) => {
                     link.calls.answer(call, body.ok_or_else(unknown_reply));
@@ -391,20 +398,24 @@ fn unknown_reply() -> Error {
     Error::internal("this version does not support the reply type")
 }
 
-async fn write<O>(link: &Link, mut outgoing: O) -> Ending
+async fn write<O>(link: &Arc<Link>, mut outgoing: O) -> Ending
 where
-    O: Sink<Parcel> + Unpin,
+    O: Sink<Parcels> + Unpin,
 {
-    let wanted = |frame: &Frame| match frame.body {
-        Some(frame::Body::Request(_)) => link.calls.leaving(frame.call),
-        _ => true,
-    };
-    while let Some(parcel) = link.queue.take(PACKET_BYTES, wanted).await {
-        if outgoing.send(parcel).await.is_err() {
-            return Ending::new(Kind::Unavailable, "the peer closed the connection");
-        }
+    let (in_use, dropped) = oneshot::channel::<()>();
+    let parcels = futures::stream::unfold((link.clone(), in_use), |(link, in_use)| async move {
+        let wanted = |frame: &Frame| match frame.body {
+            Some(frame::Body::Request(_)) => link.calls.leaving(frame.call),
+            _ => true,
+        };
+        let parcel = link.queue.take(PACKET_BYTES, wanted).await?;
+        Some((parcel, (link, in_use)))
+    });
+    if outgoing.send(parcels.boxed()).await.is_ok() {
+        dropped.await.unwrap_or(());
     }
-    Ending::from(&link.why_ended())
+    tokio::time::sleep(CAUSE).await;
+    Ending::new(Kind::Unavailable, "the peer closed the connection")
 }
 
 #[cfg(test)]

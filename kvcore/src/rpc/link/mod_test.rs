@@ -28,7 +28,7 @@ impl Handler for Echo {
 }
 
 type Sender = mpsc::Sender<Packet>;
-type Receiver = mpsc::Receiver<Parcel>;
+type Receiver = futures::stream::Flatten<mpsc::Receiver<Parcels>>;
 
 /// An open link with that queue, carried by a task; what it sends and what it is sent.
 fn carried(queue_bytes: usize) -> (Arc<Link>, Receiver, Sender, tokio::task::JoinHandle<Ending>) {
@@ -42,7 +42,7 @@ fn carried(queue_bytes: usize) -> (Arc<Link>, Receiver, Sender, tokio::task::Joi
     let carried = link.clone();
     let task =
         tokio::spawn(async move { run(&carried, serving, incoming.map(Ok), outgoing).await });
-    (link, sent, sender, task)
+    (link, sent.flatten(), sender, task)
 }
 
 fn packet(call: u64, body: frame::Body) -> Packet {
@@ -84,7 +84,7 @@ async fn a_call_that_was_given_up_before_it_left_never_leaves() {
 #[tokio::test]
 async fn a_reply_that_does_not_fit_leaves_the_outcome_open() {
     let (_link, mut sent, mut sender, _task) = carried(150_000);
-    // The first reply is taken off at once, the second waits in the queue, the third finds no room.
+    // The first reply waits in the queue, and the second finds no room.
     let mut kinds = Vec::new();
     for call in 1..=8 {
         sender.send(ask(call, message::Route {})).await.unwrap();
@@ -139,4 +139,16 @@ async fn what_a_newer_version_says_is_passed_over() {
         .unwrap();
     sender.send(ask(2, Ping::default())).await.unwrap();
     assert_eq!(sent.next().await.unwrap().packet.frames[0].call, 2);
+}
+
+#[tokio::test]
+async fn a_link_ends_when_its_transport_stops_sending() {
+    let (link, mut sent, _sender, task) = carried(1 << 20);
+    let left = link.start(Ping::default().into(), SOON).unwrap();
+    sent.next().await.unwrap();
+    let queued = link.start(Ping::default().into(), SOON).unwrap();
+    drop(sent);
+    assert_eq!(task.await.unwrap().error().kind(), Kind::Unavailable);
+    assert_eq!(left.finish().await.unwrap_err().kind(), Kind::Timeout);
+    assert_eq!(queued.finish().await.unwrap_err().kind(), Kind::Unavailable);
 }

@@ -1,7 +1,7 @@
 //! The calls in flight on one link. Records whether each was sent, which decides its error if the
 //! link is lost.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -22,7 +22,7 @@ struct Waiting {
 #[derive(Default)]
 struct State {
     last: u64,
-    waiting: HashMap<u64, Waiting>,
+    waiting: BTreeMap<u64, Waiting>,
     ended: bool,
 }
 

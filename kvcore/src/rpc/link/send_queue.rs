@@ -17,6 +17,8 @@ const OVERHEAD: usize = 128;
 /// Nodes go before clients. Where there is no end of them, a client's frame goes when so many times its bytes have gone
 /// ahead of it: also then somebody is served.
 const AHEAD: usize = 4;
+/// After this many packets of one frame, the writer yields to other senders only once in as many packets.
+const LONE: u32 = 16;
 
 /// How urgent a frame is. Frames of one lane stay in order; a lane goes before the ones after it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +65,9 @@ pub(crate) struct Parcel {
     pub(crate) held: Vec<Held>,
 }
 
+/// Packets to send. The transport pulls each when it can take it, so no task stands between it and the queue.
+pub(crate) type Parcels = futures::stream::BoxStream<'static, Parcel>;
+
 impl From<Packet> for Parcel {
     fn from(packet: Packet) -> Parcel {
         Parcel { packet, held: Vec::new() }
@@ -89,6 +94,8 @@ struct State {
     clients: Row,
     /// Bytes of nodes that went ahead of the client's frame that is next.
     ahead: usize,
+    /// How many packets in a row had one frame.
+    lone: u32,
     closed: bool,
 }
 
@@ -113,7 +120,18 @@ impl Queue {
     /// Puts a frame at the end of its lane, with what it holds until it is sent. An empty lane takes any
     /// frame.
     pub(crate) fn push(&self, lane: Lane, frame: Frame, held: Option<Held>) -> Result<(), Refusal> {
-        let bytes = frame.encoded_len() + OVERHEAD;
+        self.push_sized(lane, frame.encoded_len(), frame, held)
+    }
+
+    /// The same if the frame's size is known, apart from its header.
+    pub(crate) fn push_sized(
+        &self,
+        lane: Lane,
+        bytes: usize,
+        frame: Frame,
+        held: Option<Held>,
+    ) -> Result<(), Refusal> {
+        let bytes = bytes + OVERHEAD;
         let limit = match lane {
             Lane::Urgent => URGENT,
             Lane::Nodes | Lane::Clients => self.limit,
@@ -141,20 +159,27 @@ impl Queue {
         mut wanted: impl FnMut(&Frame) -> bool,
     ) -> Option<Parcel> {
         loop {
-            {
+            let lone = {
                 let mut state = self.state.lock();
                 if state.closed {
                     return None;
                 }
                 let parcel = state.take(most, &mut wanted);
                 if !parcel.packet.frames.is_empty() {
+                    state.lone = if parcel.packet.frames.len() == 1 {
+                        state.lone.wrapping_add(1)
+                    } else {
+                        0
+                    };
                     return Some(parcel);
                 }
-            }
+                state.lone
+            };
             self.changed.notified().await;
-            // Whoever is woken goes before all others, who have frames as well: a packet takes much the same for one
-            // and for many.
-            tokio::task::yield_now().await;
+            // A woken task runs before the others that are about to push, and a packet costs about the same for many frames.
+            if lone < LONE || lone.is_multiple_of(LONE) {
+                tokio::task::yield_now().await;
+            }
         }
     }
 

@@ -2,14 +2,14 @@
 
 use std::sync::{Arc, Weak};
 
-use futures::{SinkExt, TryStreamExt};
+use futures::{SinkExt, StreamExt, TryStreamExt};
 
 use super::incarnations::Rejection;
 use super::slots::Target;
 use super::{Admitted, DIAL, Inner};
 use crate::rpc::grpc::{self, Incoming, Outgoing};
 use crate::rpc::handler::Origin;
-use crate::rpc::link::send_queue::Parcel;
+use crate::rpc::link::send_queue::Parcels;
 use crate::rpc::link::{self, Ending, Lifeline, Link, handshake};
 use crate::types::{Error, Kind, Result};
 
@@ -106,10 +106,15 @@ pub(super) async fn carry(
     // Two nodes want to know at any time whether the other one is there.
     let _active = between_nodes.then(|| link.activity().begin_between_nodes());
     drop(inner);
+    let sequences = Arc::new(sequences);
     let incoming = incoming.inspect_ok(|packet| sequences.received(packet.log_sequence));
-    let outgoing = outgoing.with(|mut parcel: Parcel| {
-        parcel.packet.log_sequence = sequences.own();
-        std::future::ready(Ok::<_, <Outgoing as futures::Sink<Parcel>>::Error>(parcel))
+    let outgoing = outgoing.with(|parcels: Parcels| {
+        let sequences = sequences.clone();
+        let numbered = parcels.map(move |mut parcel| {
+            parcel.packet.log_sequence = sequences.own();
+            parcel
+        });
+        std::future::ready(Ok::<_, futures::channel::mpsc::SendError>(numbered.boxed()))
     });
     let ending = link::run(link, serving, incoming, outgoing).await;
     if let Some(inner) = pool.upgrade() {

@@ -99,7 +99,11 @@ async fn answers_that_nobody_reads_keep_their_room() {
         let request = message::Request { relay_to: 0, timeout_ms: 60_000, body: Some(get()) };
         let frame = message::Frame { call, body: Some(frame::Body::Request(request)) };
         outgoing
-            .send(message::Packet { log_sequence: 0, frames: vec![frame] }.into())
+            .send(Box::pin(futures::stream::iter([message::Packet {
+                log_sequence: 0,
+                frames: vec![frame],
+            }
+            .into()])))
             .await
             .unwrap();
     }
