@@ -4,6 +4,7 @@ KILLS sets how often the hosting worker of a web server is killed. `pytest -s` s
 """
 
 import http.client
+import json
 import os
 import re
 import signal
@@ -317,3 +318,15 @@ def test_two_shared_opens_in_one_process(tmp_path, closed_first):
     assert not is_host(os.getpid(), tmp_path)
     with distkv.open(tmp_path) as db:
         assert db["counter"] == b"3"
+
+
+def test_the_host_calls_its_node_without_a_connection(tmp_path):
+    def received():
+        command = [sys.executable, "-m", "distkv", "clients", "--json", f"--endpoints={tmp_path}"]
+        return sum(one["requests"] for one in json.loads(subprocess.check_output(command))["connections"])
+
+    with distkv.open(tmp_path, shared=True) as first, distkv.open(tmp_path, shared=True) as second:
+        assert [first.increment("n"), first.get("n"), received()] == [1, b"1", 0]
+        assert [second.increment("n"), received()] == [2, 1]
+        first.close()
+        assert second.increment("n", timeout=TIMEOUT) == 3

@@ -110,6 +110,7 @@ impl Client {
         runtime: Arc<Runtime>,
         participant: Option<Participant>,
     ) -> Client {
+        participant.iter().for_each(|it| router.set_hosted(it.node.clone()));
         let origin = Origin { target, options: options.clone(), routes: RouterSeed::of(&router) };
         Client(Arc::new(Inner {
             client: client::Client::new(Way::Routed(router), options.limits, system::seam()),
@@ -172,15 +173,16 @@ impl Client {
     /// `InvalidArgument` (empty key), `TooLarge`, `Unavailable`, `Timeout`, `Overloaded`, `Closed`, `Cancelled`.
     pub fn get(&self, key: Bytes, options: CallOptions) -> Op<Option<Entry>> {
         let (freshness, timeout) = (options.freshness(), self.timeout(&options));
-        // It may need nobody but a replica in this process.
-        let at_once = self.0.pool.is_none();
-        if !at_once && let Some(get) = self.get_batched(&key, freshness, timeout) {
+        if self.0.pool.is_some()
+            && let Some(get) = self.get_batched(&key, freshness, timeout)
+        {
             return get;
         }
         let get = move |client: client::Client| async move {
             Ok(Entry::of(client.get(key, freshness, timeout).await?))
         };
-        self.begin(get, at_once)
+        // It may need only a replica in this process.
+        self.begin(get, self.0.pool.is_none() || self.is_shared_store())
     }
 
     /// Deletes a key and returns whether it existed. `if_revision` makes it conditional.
@@ -192,8 +194,8 @@ impl Client {
         self.start(move |client| async move { client.delete(key, condition?, timeout).await })
     }
 
-    /// Reads many keys and returns one result per key, in order. Keys of one root partition are read from one
-    /// point-in-time view, up to 4 MiB.
+    /// Reads many keys and returns one result per key, in order. Keys of one root partition (with `partitions="auto"`,
+    /// of one partition) are read from one point-in-time view, up to 4 MiB.
     ///
     /// # Errors
     /// For the whole call, with nothing read: `InvalidArgument` (empty key, or a condition among the options),
@@ -241,7 +243,7 @@ impl Client {
 
     /// Applies many changes and returns one result per change, in order. Changes within one root partition (one that
     /// the cluster was created with) are applied atomically and in order. A batch is not atomic across root
-    /// partitions. Conditions are not supported.
+    /// partitions, or with `partitions="auto"` across any. Conditions are not supported.
     ///
     /// # Errors
     /// For the whole call, with nothing changed: `InvalidArgument` (empty key, or a condition among the

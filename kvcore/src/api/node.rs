@@ -13,9 +13,10 @@ use super::config::options::CallOptions;
 use super::config::{input, location};
 use super::execution::callbacks::in_callback;
 use super::execution::op::Op;
-use super::execution::runtime::Runtime;
+use super::execution::runtime::{Runtime, workers};
 use super::execution::starts;
 use super::process::{exit, fork, system};
+use crate::client::LocalNode;
 use crate::node::{Current, Departure, Status, Supervisor, has_single_file_state};
 use crate::rpc::Peer;
 use crate::types::config::{NodeConfig, NodeOptions};
@@ -29,12 +30,6 @@ const OPENING: Duration = Duration::from_secs(600);
 
 /// How often a leave is checked for having been cancelled.
 const LEAVE_POLL: Duration = Duration::from_millis(200);
-
-/// The threads of a node: half as many as there are processors, 8 at most. The log, the storage and the host have threads of
-/// their own, and what one thread has another one woken for costs more than it gains where all of them are busy.
-fn threads() -> usize {
-    (std::thread::available_parallelism().map_or(1, usize::from) / 2).clamp(1, 8)
-}
 
 /// A node: it holds replicas, votes, and serves clients. Cheap to clone, usable from any thread; it runs until
 /// it is closed or its last handle is dropped.
@@ -102,7 +97,7 @@ impl Node {
         {
             return Op::ready(Err(error));
         }
-        let runtime = match Runtime::start("distkv-node", threads()) {
+        let runtime = match Runtime::start("distkv-node", workers(8)) {
             Ok(runtime) => runtime,
             Err(error) => return Op::ready(Err(error)),
         };
@@ -264,6 +259,16 @@ impl Node {
     /// asynchronous runtime, which may not block: nothing is closed.
     pub fn close(&self) -> Result<()> {
         self.0.close(Some(Duration::MAX))
+    }
+
+    /// For calls without a link.
+    pub(super) fn local(&self) -> LocalNode {
+        let current = self.0.current.clone();
+        LocalNode {
+            id: Box::new(move || current.id()),
+            peer: self.0.peer.clone(),
+            runtime: self.0.handle.clone(),
+        }
     }
 
     /// Closes the node with a further limit on its drain, or without a drain.

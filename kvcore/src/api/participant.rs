@@ -1,16 +1,19 @@
 //! The thread with which a client takes part in a shared data directory.
 
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 
 use tokio::runtime::Handle;
 
 use super::execution::op::may_wait;
+use crate::client::HostedNode;
 
 /// A participant's thread. It stops, and closes the node if it runs one, when this is dropped.
 pub(super) struct Participant {
     pub(super) stop: Sender<()>,
     pub(super) thread: JoinHandle<()>,
+    pub(super) node: Arc<HostedNode>,
 }
 
 impl Participant {

@@ -2,7 +2,7 @@
 //!
 //! Each participant has a thread that polls the directory's `SharedFile`. The one that gets its lock runs the node. Every
 //! participant, the host too, uses a thin client, whose session survives a change of host: a write that is retried across
-//! a takeover is applied once.
+//! a takeover is applied once. The host's client calls the node without a link.
 
 use std::time::Duration;
 

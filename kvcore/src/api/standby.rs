@@ -3,6 +3,7 @@
 //! Participants with network settings are the service. One without, such as a command, hosts only while the service is
 //! absent. The last process of the service to close drains an ephemeral node, and starts it for that if necessary.
 
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use super::execution::runtime::keep_pipes_quiet;
 use super::node::Node;
 use super::participant::Participant;
 use super::process::system;
+use crate::client::HostedNode;
 use crate::node::{Note, SharedFile, SharedHost, SharedUsers, with_recorded_settings};
 use crate::types::config::NodeOptions;
 use crate::types::os::warn_of_data_at_risk;
@@ -38,6 +40,8 @@ pub(super) type Hosts = watch::Receiver<Option<Result<SharedHost>>>;
 
 pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant, Hosts)> {
     let ((stop, stopped), (publish, hosts)) = (channel(), watch::channel(None));
+    let node = Arc::<HostedNode>::default();
+    let hosted = node.clone();
     let run = move || {
         keep_pipes_quiet();
         let file = SharedFile::open(options.data_dir.as_deref().unwrap_or("".as_ref()));
@@ -45,7 +49,7 @@ pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant
             Ok((users, file)) => {
                 options.data_dir = Some(file.dir().to_owned());
                 let (counted, old_note) = (options.has_network_settings(), users.note());
-                Standby { file, users, options, publish, stopped, counted, old_note }.run();
+                Standby { file, users, options, hosted, publish, stopped, counted, old_note }.run();
             }
             Err(error) => drop(publish.send_replace(Some(Err(error)))),
         }
@@ -53,13 +57,14 @@ pub(super) fn start_participant(mut options: NodeOptions) -> Result<(Participant
     let thread = thread::Builder::new().name("distkv-shared".into()).spawn(run);
     let thread =
         thread.map_err(|error| Error::internal("a thread cannot be started").because(error))?;
-    Ok((Participant { stop, thread }, hosts))
+    Ok((Participant { stop, thread, node }, hosts))
 }
 
 struct Standby {
     file: SharedFile,
     users: SharedUsers,
     options: NodeOptions,
+    hosted: Arc<HostedNode>,
     publish: watch::Sender<Option<Result<SharedHost>>>,
     stopped: Receiver<()>,
     /// Whether this is a process of the service that counts as a user. After a failed start it does only beside another.
@@ -128,7 +133,7 @@ impl Standby {
         }
         let node = starting.wait()?;
         self.counted = self.options.has_network_settings();
-        let hosted = self.host(&node);
+        let hosted = self.hosted.provide(node.local(), || self.host(&node));
         let closed = if hosted.is_ok() && self.closes_last() {
             self.drain(&node, Duration::MAX)
         } else {

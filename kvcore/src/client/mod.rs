@@ -44,7 +44,7 @@ pub use queues::end::Claim;
 pub use queues::worker::{Run, Worker};
 pub use recovery::{PrefixRestoreOptions, RestoredPrefix};
 pub use routing::router::Router;
-pub(crate) use routing::router::RouterSeed;
+pub(crate) use routing::router::{HostedNode, LocalNode, RouterSeed};
 pub use routing::way::Way;
 pub use transaction::Transaction;
 pub(crate) use watch::WatchLimits;

@@ -18,6 +18,12 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// node has some twenty times a second: were they kept for longer, they would never become fewer again.
 const SPARE: Duration = Duration::from_millis(100);
 
+/// Half as many threads as there are cores, up to a limit. The log, the storage and the host have threads of their own,
+/// and waking another worker costs more than it gains when all cores are busy.
+pub(in crate::api) fn workers(limit: usize) -> usize {
+    (std::thread::available_parallelism().map_or(1, usize::from) / 2).clamp(1, limit)
+}
+
 /// A runtime of one's own: its threads end when it is dropped, wherever that happens.
 pub(in crate::api) struct Runtime {
     inner: Option<tokio::runtime::Runtime>,
@@ -66,7 +72,7 @@ impl Runtime {
         {
             return Ok(runtime);
         }
-        let runtime = Runtime::start("distkv-client", 2)?;
+        let runtime = Runtime::start("distkv-client", workers(2))?;
         *shared = (generation, Arc::downgrade(&runtime));
         Ok(runtime)
     }

@@ -136,7 +136,8 @@ impl Client {
     /// The class of batches that a read can join, if any.
     pub(in crate::client) fn class(&self, request: &Request) -> Option<Class> {
         let Way::Routed(router) = &self.way else { return None };
-        if request.timeout < SHORTEST || request.bytes() > READ_BYTES {
+        let local = router.hosted(request.partition, request.freshness.anywhere()).is_some();
+        if local || request.timeout < SHORTEST || request.bytes() > READ_BYTES {
             return None;
         }
         let node = match request.freshness.anywhere() {

@@ -4,11 +4,12 @@
 //! a wrong result. The table is refreshed after a failure, when a response carries a newer
 //! epoch, when a link is lost, and periodically.
 
+mod hosted;
 mod seed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
@@ -17,6 +18,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub(crate) use self::hosted::{HostedNode, LocalNode};
 pub(crate) use self::seed::RouterSeed;
 use super::layout::KnownLayout;
 use crate::rpc::message::{self, reply};
@@ -46,6 +48,8 @@ struct Inner {
     endpoints: RwLock<Vec<String>>,
     picture: RwLock<Picture>,
     layout: KnownLayout,
+    /// For a shared store: the node in this process, and the peer that calls it.
+    hosted: OnceLock<(Arc<HostedNode>, Peer)>,
     /// Why no node runs, if this process knows.
     outage: RwLock<Option<Error>>,
     foreign: RwLock<Option<Foreign>>,
@@ -83,6 +87,7 @@ impl Router {
             endpoints: RwLock::new(endpoints),
             picture: RwLock::default(),
             layout: KnownLayout::default(),
+            hosted: OnceLock::new(),
             outage: RwLock::default(),
             foreign: RwLock::default(),
             refreshing: AtomicBool::new(false),
@@ -479,73 +484,5 @@ async fn follow_members(router: Weak<Inner>, mut linked: watch::Receiver<BTreeSe
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::rpc::Identity;
-    use crate::types::Limits;
-    use crate::types::clock::still;
-
-    fn routes(epoch: u64, leaders: [u64; 2]) -> message::Routes {
-        let member = |node| message::Member {
-            node,
-            address: format!("127.0.0.1:{node}"),
-            ..message::Member::default()
-        };
-        message::Routes {
-            rules: Default::default(),
-            cluster: convert::cluster_bytes(Some(ClusterId(1))),
-            epoch,
-            partitions: 2,
-            leaders: leaders.to_vec(),
-            holders: Vec::new(),
-            leaves: Vec::new(),
-            members: vec![member(1), member(2)],
-            ..Default::default()
-        }
-    }
-
-    fn router() -> Router {
-        let pool = Pool::new(Identity::default(), None, &Limits::default(), still::seam());
-        Router(Arc::new(Inner {
-            pool,
-            endpoints: RwLock::default(),
-            picture: RwLock::default(),
-            layout: KnownLayout::default(),
-            outage: RwLock::default(),
-            foreign: RwLock::default(),
-            refreshing: AtomicBool::new(true),
-            turn: AtomicUsize::new(0),
-        }))
-    }
-
-    fn leaders(router: &Router) -> Vec<Option<NodeId>> {
-        router.0.picture.read().leaders.clone()
-    }
-
-    #[tokio::test]
-    async fn a_leader_that_an_answer_tells_of_is_asked_next() {
-        let router = router();
-        router.take(routes(5, [1, 1]), Instant::now()).unwrap();
-        let told = |leader| message::Executed { epoch: 5, leader, ..Default::default() };
-        router.heard(Some(PartitionId(1)), &told(0));
-        assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))], "nothing was said");
-        router.heard(Some(PartitionId(1)), &told(2));
-        assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(2))]);
-        // Where it is, is not known here.
-        router.heard(Some(PartitionId(0)), &told(7));
-        assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(2))]);
-    }
-
-    #[tokio::test]
-    async fn a_picture_does_not_go_back() {
-        let router = router();
-        router.take(routes(5, [1, 1]), Instant::now()).unwrap();
-        assert_eq!(
-            router.take(routes(4, [2, 2]), Instant::now()).unwrap_err().kind(),
-            Kind::Unavailable
-        );
-        assert_eq!(leaders(&router), [Some(NodeId(1)), Some(NodeId(1))]);
-        router.take(routes(5, [2, 1]), Instant::now()).unwrap();
-        assert_eq!(leaders(&router), [Some(NodeId(2)), Some(NodeId(1))]);
-    }
-}
+#[path = "router_test.rs"]
+mod tests;

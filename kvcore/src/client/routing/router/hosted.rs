@@ -1,0 +1,89 @@
+//! Direct calls to the node that a thin client's own process hosts, as in a shared store.
+//!
+//! The client outlives the node. So a call runs on the node's runtime and ends with it, like one whose link is lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, TryFutureExt};
+use parking_lot::RwLock;
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+
+use super::Router;
+use crate::rpc::message::request;
+use crate::rpc::{Answer, Caller, Handler, Peer};
+use crate::types::{Error, Kind, NodeId, PartitionId};
+
+/// A node in this process.
+pub(crate) struct LocalNode {
+    /// It changes if an ephemeral node joins again.
+    pub(crate) id: Box<dyn Fn() -> NodeId + Send + Sync>,
+    pub(crate) peer: Peer,
+    pub(crate) runtime: Handle,
+}
+
+/// The hosted node, while there is one.
+#[derive(Default)]
+pub(crate) struct HostedNode(RwLock<Option<LocalNode>>);
+
+impl HostedNode {
+    /// Makes a node available during `hosting`. Afterwards no other thread is inside its runtime, so it may stop.
+    pub(crate) fn provide<T>(&self, node: LocalNode, hosting: impl FnOnce() -> T) -> T {
+        *self.0.write() = Some(node);
+        let result = hosting();
+        *self.0.write() = None;
+        result
+    }
+
+    fn id(&self) -> Option<NodeId> {
+        self.0.read().as_ref().map(|node| (node.id)())
+    }
+}
+
+impl Handler for HostedNode {
+    fn handle(&self, _: &Arc<Caller>, request: request::Body, timeout: Duration) -> Answer {
+        let stopped = |kind| Err(Error::new(kind, "this process no longer hosts the shared store"));
+        let hosted = self.0.read();
+        let Some(LocalNode { peer, runtime, .. }) = &*hosted else {
+            return std::future::ready(stopped(Kind::Unavailable)).boxed();
+        };
+        let _inside = runtime.enter();
+        let retried = |error: Error| match error.kind() {
+            Kind::Closed => error.into_kind(Kind::Timeout),
+            _ => error,
+        };
+        let mut call = peer.call(request, timeout).map_err(retried).boxed();
+        if let Some(result) = (&mut call).now_or_never() {
+            return std::future::ready(result).boxed();
+        }
+        let mut task = JoinSet::new();
+        task.spawn(call);
+        Box::pin(async move {
+            match task.join_next().await {
+                Some(Ok(result)) => result,
+                _ => stopped(Kind::Timeout),
+            }
+        })
+    }
+}
+
+impl Router {
+    /// Calls this node directly whenever it runs.
+    pub(crate) fn set_hosted(&self, node: Arc<HostedNode>) {
+        self.0.hosted.get_or_init(|| (node.clone(), Peer::local(node, Arc::default())));
+    }
+
+    /// The node in this process, if it leads the partition, or holds it and `any_replica` will do.
+    pub(in crate::client) fn hosted(
+        &self,
+        partition: PartitionId,
+        any_replica: bool,
+    ) -> Option<&Peer> {
+        let (hosted, peer) = self.0.hosted.get()?;
+        let (node, at, picture) = (hosted.id()?, usize::from(partition.0), self.0.picture.read());
+        let holds = || picture.holders.get(at).is_some_and(|nodes| nodes.contains(&node));
+        let leads = picture.leaders.get(at) == Some(&Some(node));
+        (leads || ((any_replica || picture.members.len() == 1) && holds())).then_some(peer)
+    }
+}
