@@ -11,6 +11,9 @@
 //!
 //! With one name for many nodes, DNS may show each of them a different part. A node then also needs all that it has found
 //! to have found the same. Two such sets overlap if `bootstrap_expect` exceeds half of the nodes.
+//!
+//! Nobody sees the flag of a node that `join` does not list. So the same applies if a node has found more than it expects,
+//! itself included: an unlisted node then waits for the listed ones.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -57,6 +60,7 @@ impl Seeker<'_> {
     /// `Unavailable` if nobody to join answered in time; what the cluster refused the node with.
     pub(crate) async fn find(&self, deadline: Instant) -> Result<Place> {
         let config = self.config;
+        self.pool.set_discovered(hash(&self.nodes(&[])));
         let former = config.former.as_ref().map(|(cluster, _)| *cluster);
         let mut cluster_seen = former.is_some();
         let mut flag = !cluster_seen && (config.join.is_empty() || config.bootstrap);
@@ -167,10 +171,22 @@ impl Seeker<'_> {
         }
         let nodes = self.nodes(contacts);
         // An older version reports 0.
-        let agreed = contacts.iter().all(|it| !it.shares_name)
-            || answers(contacts).all(|other| [0, hash(&nodes)].contains(&other.discovered));
+        let same = |other: &Probed| [0, hash(&nodes)].contains(&other.discovered);
+        let joins_only_this =
+            |other: &Probed| other.discovered == hash(&[other.node, self.node].into());
+        let surplus = config.bootstrap_expect.is_some_and(|expected| nodes.len() > expected.into());
+        let agreed = match contacts.iter().any(|it| it.shares_name) {
+            true => answers(contacts).all(same),
+            false => {
+                !surplus || answers(contacts).all(|other| same(other) || joins_only_this(other))
+            }
+        };
         match config.bootstrap_expect {
             Some(expected) if nodes.len() >= expected.into() && agreed => Ok(()),
+            Some(_) if surplus => Err(Error::new(
+                Kind::Unavailable,
+                "the nodes in join have not found the same nodes as this one; list every node in each join",
+            )),
             Some(expected) if config.join.iter().any(|entry| is_dns_name(entry)) => Err(Error::new(
                 Kind::Unavailable,
                 "the expected nodes have not all found each other; the name in join must list every one, also those that are not ready",

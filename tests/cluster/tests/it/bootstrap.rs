@@ -73,3 +73,17 @@ fn endpoints_of_two_clusters_are_refused_and_the_mismatch_is_logged() {
         });
     }
 }
+
+#[test]
+fn a_node_that_nobody_lists_creates_no_cluster() {
+    let stage = Stage::new();
+    let mut listed = unstarted(&stage, &[]);
+    for seat in &mut listed.seats {
+        seat.begin();
+    }
+    let flags = ["--join", &listed.endpoints(), "--bootstrap-expect=3", "--start-timeout=2"];
+    eventually(Duration::from_secs(30), "the listed nodes to answer", || {
+        let exit = stage.seat("unlisted").with(&flags).refuse();
+        exit.error().contains("list every node").then_some(()).ok_or(exit.error().to_owned())
+    });
+}
