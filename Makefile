@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-crate test-packages test-kotlin test-swift \
-	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick profile measure measure-quick bench-security bench-isolation bench-transactions bench-counter bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
+	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick bench-auto bench-local profile measure measure-quick bench-security bench-isolation bench-transactions bench-counter bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
@@ -403,6 +403,12 @@ bench: $(BINARY) .venv/.plots ## compare with etcd 3.6 or newer (ETCD_BIN or PAT
 bench-quick: $(BINARY) ## a short comparison that publishes nothing (3 minutes); the last line has the main ratios
 	@$(COMPARE) --loads puts,gets,lease-gets,batches --in-flight 1,256
 
+bench-auto: $(BINARY) ## compare `--partitions auto`, the default and etcd (ETCD_BIN or PATH), and check that auto splits (20 minutes)
+	$(COMPARE) --systems distkv,etcd,auto --loads puts,gets,scans,commits --in-flight 1,256 --clients 64 \
+		--seconds 2 --warm-up 0.5 --runs 3 --json dist/bench/auto.json
+	$(BENCH) saturation
+	$(BENCH) scale-out -- --auto --nodes 12
+
 .venv/.plots: tests/bench/requirements.txt .venv/.tools
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check -r $<
 	@touch $@
@@ -456,7 +462,7 @@ NETWORK := --loads puts,gets --in-flight 32 --runs 3 --keys 10000 --seconds 2 --
 bench-network: $(BINARY) ## compare with etcd at round-trip times of 1 and 20 ms, and with one distant node (ETCD_BIN or PATH; 4 minutes)
 	$(COMPARE) $(NETWORK) --rtt-ms 1
 	$(COMPARE) $(NETWORK) --rtt-ms 20
-	$(COMPARE) $(NETWORK) --rtt-ms 1 --distant-rtt-ms 20
+	$(COMPARE) $(NETWORK) --rtt-ms 1 --distant-rtt-ms 20 --systems distkv,etcd,auto
 
 bench-limits: $(BINARY) ## measure gRPC, replication and RocksDB alone, as limits for `make bench` (7 minutes, 4 GiB of disk)
 	$(COMPARE) --rounds 3 --limits grpc,replication
@@ -481,11 +487,15 @@ bench-backup: $(BINARY) ## check the targets of backup and restore; needs about 
 bench-scaling: $(BINARY) ## check the targets for splitting 1 GiB and for the load on 3, 6 and 12 nodes (8 minutes, 12 GiB of disk): RATE=n calls a second during the split
 	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) scale-out; $(BENCH) split $(if $(RATE),-- --rate $(RATE))
 
-bench-regression: $(BINARY) ## compare puts and gets with those of an earlier build: BASELINE=path/to/distkv (5 minutes)
+bench-regression: $(BINARY) .venv/.wheel ## compare the instructions and rates of puts and gets with a release: BASELINE=path/to/distkv (8 minutes)
+	.venv/bin/python tests/bench/instructions.py $(BASELINE) $(BINARY)
 	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))
 
 bench-sqlite: build ## compare synced puts from one Python thread with SQLite's (30 seconds)
 	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/versus_sqlite.py
+
+bench-local: build ## measure gets in the host of a shared store, and the wake-ups of an idle store (1 minute)
+	.venv/bin/python tests/bench/local_store.py
 
 bench-django: build ## compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 1 minute)
 	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/django_caches.py

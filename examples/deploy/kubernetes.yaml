@@ -59,6 +59,7 @@ spec:
           args:
             - serve
             - --bootstrap-expect=3
+            - --partitions=auto
             - --advertise=$(POD_NAME).$(DOMAIN):7400
             - --join=distkv-0.$(DOMAIN):7400,distkv-1.$(DOMAIN):7400,distkv-2.$(DOMAIN):7400
           env:

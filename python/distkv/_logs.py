@@ -15,7 +15,9 @@ from collections.abc import Callable
 
 from . import _gevent, _native
 
+# The pause between polls grows from the first to the second while there are no records.
 _POLL_SECONDS = 0.1
+_IDLE_POLL_SECONDS = 1.0
 _FLUSH_SECONDS = 2.0
 
 # With those of `distkv.usage` and `distkv.queue`, the only records that reach stderr without log handlers.
@@ -59,11 +61,13 @@ class _Forwarder:
         self.overdue = False
 
     def run(self) -> None:
+        pause = _POLL_SECONDS
         while (taken := _native.take_logs(_debug_enabled())) is not None:
             if wanted := _wanted(taken):
                 self._deliver_on_a_thread(wanted)
             if not taken:
-                self._wake.acquire(timeout=_POLL_SECONDS)
+                self._wake.acquire(timeout=pause)
+            pause = _POLL_SECONDS if taken else min(1.2 * pause, _IDLE_POLL_SECONDS)
         self._ended = True
 
     def _deliver_on_a_thread(self, records: list[_Record]) -> None:

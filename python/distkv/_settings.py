@@ -3,7 +3,7 @@
 import textwrap
 from collections.abc import Sequence
 from inspect import Parameter, Signature
-from typing import Any, TypedDict
+from typing import Any, Literal, TypedDict
 
 from ._types import Addresses, Duration, FilePath, Size
 
@@ -26,12 +26,13 @@ class Settings(_TlsSettings, total=False):
 
     listen: str
     join: Addresses
-    partitions: int | None
+    partitions: int | Literal["auto"] | None
     replication_factor: int | None
     vnodes: int | None
     advertise: str | None
     bootstrap: bool
     zone: str | None
+    leader_zone: str | None
     weight: float
     start_timeout: Duration
     memory_limit: Size | None

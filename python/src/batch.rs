@@ -104,6 +104,7 @@ impl Client {
     ///
     /// A root partition is one that the cluster was created with. Once it has split, keeping its changes atomic
     /// costs a transaction. `by_partition` avoids that: only the changes to one current partition are atomic.
+    /// With `partitions="auto"`, that is always so.
     ///
     ///     >>> revision, existed = db.batch([("put", "a", "1"), ("delete", "b")])
     ///     >>> revision > 0, existed

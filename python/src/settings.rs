@@ -125,6 +125,12 @@ fn extract(setting: &Setting, given: &Bound<'_, PyAny>) -> PyResult<SettingValue
         SettingType::Text => SettingValue::Text(given.extract()?),
         SettingType::Path => SettingValue::Path(path(given)?),
         SettingType::Bool => SettingValue::Bool(given.extract()?),
+        SettingType::Integer if setting.accepts_auto() && given.is_instance_of::<PyString>() => {
+            match given.extract::<String>()? {
+                text if text == "auto" => text.into(),
+                _ => return Err(PyTypeError::new_err("expected an integer or \"auto\"")),
+            }
+        }
         SettingType::Integer => given.extract::<i64>()?.into(),
         SettingType::Bytes => convert::size(setting.name, given)?.into(),
         SettingType::Float => SettingValue::Float(given.extract()?),

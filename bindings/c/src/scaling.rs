@@ -8,7 +8,8 @@ use crate::options::{distkv_options, set};
 
 /// Call: in distkv_client_batch, distkv_client_put_many and distkv_client_get_many, only the keys of one current
 /// partition are atomic. By default the keys of one root partition (one that the cluster was created with) are,
-/// which costs a transaction once it has split. Default: false. Since API version 8.
+/// which costs a transaction once it has split. Default: false; always true with partitions=auto.
+/// Since API version 8.
 ///
 /// @return NULL, or DISTKV_INVALID_ARGUMENT. Use the options from one thread at a time.
 #[unsafe(no_mangle)]

@@ -250,7 +250,7 @@ fn from_text(setting: &Setting, text: &str) -> std::result::Result<SettingValue,
 
 fn from_toml(setting: &Setting, value: &Value) -> std::result::Result<SettingValue, String> {
     use SettingType as Type;
-    let wrong_type = || format!("`{}` must be {}", setting.name, setting.value_type().expected());
+    let wrong_type = || format!("`{}` must be {}", setting.name, setting.expected());
     match (setting.value_type(), value) {
         (
             Type::Text | Type::Path | Type::Bytes | Type::Seconds | Type::Addresses,
@@ -261,6 +261,9 @@ fn from_toml(setting: &Setting, value: &Value) -> std::result::Result<SettingVal
         }
         (Type::Float | Type::Seconds, Value::Float(number)) => {
             from_text(setting, &format!("{number:?}"))
+        }
+        (_, Value::String(text)) if setting.accepts_auto() && text == "auto" => {
+            from_text(setting, text)
         }
         (Type::Bool, Value::Boolean(value)) => Ok((*value).into()),
         (Type::Addresses, Value::Array(items)) => {

@@ -33,6 +33,7 @@ const EVERYTHING: &str = r#"
     replication_factor = 5
     vnodes = 32
     zone = "z"
+    leader_zone = "z"
     weight = 2
     start_timeout = 1.5
     heartbeat_interval = 0.5
@@ -79,6 +80,7 @@ fn a_file_says_what_flags_say() {
         "--replication-factor=5",
         "--vnodes=32",
         "--zone=z",
+        "--leader-zone=z",
         "--weight=2",
         "--start-timeout=1.5",
         "--heartbeat-interval=0.5",
@@ -120,6 +122,15 @@ fn every_key_can_come_from_the_environment() {
         Some(value.replace(['"', '[', ']'], "").into())
     });
     assert_eq!(environment.unwrap(), file(EVERYTHING).unwrap());
+}
+
+#[test]
+fn partitions_can_be_auto() {
+    let settings = file("partitions = 'auto'").unwrap();
+    assert_eq!(settings, flags(&["--partitions=auto"]));
+    let options = settings.over(flags(&["--partitions=4"])).node_config().unwrap();
+    assert!(options.auto_partitions && options.founding.partitions.is_none());
+    assert!(file("partitions = 'many'").unwrap_err().to_string().contains("an integer or auto"));
 }
 
 #[test]

@@ -171,7 +171,7 @@ enum Command {
     Health(commands::cluster::health::Check),
     /// Check that every partition keeps a quorum if a node stops; exit 1 if not.
     OkToStop(commands::cluster::health::OkToStop),
-    /// Show the members of the cluster.
+    /// Show the members, with the replicas and leaders assigned to each; `ring` shows who leads now.
     Members(commands::data::kv::Members),
     /// Show replicas, leaders and load per node, hot partitions, and the moves and splits in progress.
     Ring(commands::cluster::ring::Ring),

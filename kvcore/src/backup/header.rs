@@ -37,6 +37,9 @@ pub struct Header {
     /// Whether the source's partitions split by themselves.
     #[serde(default)]
     pub auto_split: bool,
+    /// Whether the source had `partitions="auto"`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_partitions: bool,
     /// The changes that create the users, roles and tokens.
     pub access: Vec<AccessChange>,
     /// The rules for key groups.
@@ -109,8 +112,10 @@ impl Header {
         if partitions >= self.settings.partitions {
             return Ok(());
         }
-        let message =
-            "the new cluster needs at least as many partitions as the backup; create it with more";
+        let message = format!(
+            "the new cluster needs at least as many partitions as the backup; create another with partitions={}, or restore into a data directory",
+            self.settings.partitions
+        );
         Err(Error::new(Kind::InvalidArgument, message)
             .with("partitions", partitions)
             .with("backup", self.settings.partitions))

@@ -14,6 +14,7 @@ fn header() -> Header {
         settings: ClusterConfig::default(),
         revision: 9,
         auto_split: false,
+        auto_partitions: false,
         salvaged: false,
         tls: false,
         access: Vec::new(),

@@ -304,6 +304,17 @@ pub enum Change {
         /// Why it failed, if it did.
         failure: Option<String>,
     },
+    /// `FoundSplitting` with `partitions="auto"`. Needs level 13.
+    FoundAuto {
+        /// The cluster's new id.
+        cluster: ClusterId,
+        /// Its settings.
+        config: ClusterConfig,
+        /// Its first member.
+        founder: NewMember,
+        /// Its feature level.
+        level: FeatureLevel,
+    },
 }
 
 /// What a change came to.

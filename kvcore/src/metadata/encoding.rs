@@ -50,9 +50,13 @@ impl State {
             let earlier = (self, &*self.policy, &self.scale, &self.key_groups);
             let all = (earlier, &*self.quotas, self.last_backup_ms);
             let header = vec![WITH_LEVEL, self.level, FORMAT];
-            return match self.level >= level::DEPLOYS {
-                true => encode(&(all, &self.ephemeral, &self.backup), header),
-                false => encode(&all, header),
+            return match self.level {
+                level::AUTO_PLACEMENT.. => encode(
+                    &(all, &self.ephemeral, &self.backup, self.scale.auto_partitions),
+                    header,
+                ),
+                level::DEPLOYS.. => encode(&(all, &self.ephemeral, &self.backup), header),
+                _ => encode(&all, header),
             };
         }
         if self.level >= level::KEY_GROUPS {
@@ -84,8 +88,14 @@ impl State {
         // The oldest format has no bound moves: an empty map at the end.
         let (mut state, policy, scale): (State, Policy, Scale) = match level {
             level::DEPLOYS.. => {
+                let (all, auto_partitions) = match level >= level::AUTO_PLACEMENT {
+                    true => parse(bytes, &[])?,
+                    false => (parse(bytes, &[])?, false),
+                };
                 let (state, policy, scale, key_groups, quotas, last_backup_ms, ephemeral, backup) =
-                    parse(bytes, &[])?;
+                    all;
+                let mut scale: Scale = scale;
+                scale.auto_partitions = auto_partitions;
                 let quotas = std::sync::Arc::new(quotas);
                 let state =
                     State { key_groups, quotas, last_backup_ms, ephemeral, backup, ..state };

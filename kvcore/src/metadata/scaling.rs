@@ -25,6 +25,9 @@ pub struct Scale {
     pub requested: BTreeSet<PartitionId>,
     /// The splits in progress, by parent.
     pub splits: BTreeMap<PartitionId, Split>,
+    /// See [`Layout::auto`]. Stored at the end of the state, from level 13 on.
+    #[serde(skip)]
+    pub auto_partitions: bool,
 }
 
 /// A split in progress.
@@ -102,6 +105,7 @@ impl State {
             }
         }
         layout.rules = self.key_groups.rules.clone();
+        layout.auto = self.scale.auto_partitions;
         self.table.layout = layout;
     }
 

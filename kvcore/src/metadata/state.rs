@@ -104,7 +104,7 @@ pub struct State {
     /// When the last complete backup was taken, in Unix milliseconds.
     #[serde(skip)]
     pub last_backup_ms: Option<u64>,
-    /// The ephemeral members. This and the next field are stored last, from level 11 on.
+    /// The ephemeral members. This and the next field are stored after that, from level 11 on.
     #[serde(skip)]
     pub ephemeral: Ephemeral,
     /// The latest scheduled backup.
@@ -258,6 +258,13 @@ impl State {
                 }
                 self.found(cluster, config, founder, level)
             }
+            Change::FoundAuto { cluster, config, founder, level } => {
+                // A restored cluster has the settings of its backup.
+                if !self.founded() && self.scale.auto_split.is_none() {
+                    (self.scale.auto_split, self.scale.auto_partitions) = (Some(true), true);
+                }
+                self.found(cluster, config, founder, level)
+            }
             Change::Rescale { replication_factor, auto_split, split_size } => self
                 .rescale(Rescale { replication_factor, auto_split, split_size })
                 .map_or_else(|error| refused(error.kind(), error.message()), |()| Decision::Done),
@@ -340,6 +347,7 @@ impl State {
         self.level = level;
         self.table = Table::empty(config.partitions);
         self.table.layout.rules = self.key_groups.rules.clone();
+        self.table.layout.auto = self.scale.auto_partitions;
         self.config = config;
         // The founder's metadata replica is the first of all: it exists before there is anybody who
         // could issue its id.

@@ -19,13 +19,15 @@ use crate::partition::{ExpiryLimit, ReadPools, Replica, ReplicaOptions};
 use crate::raft::blocking_in_place;
 use crate::raft::{Confirmer, Group};
 use crate::rpc::Pool;
-use crate::rpc::message::SplitProgress;
+use crate::rpc::message::{CpuLoad, SplitProgress};
 use crate::types::config::NodeConfig;
 use crate::types::{Error, GroupId, Kind, NodeId, PartitionId, ReplicaId, Result, Seam};
 use crate::wal::Tag;
 
 /// How long deleting waits for a state that has to catch up.
 const ERASE: Duration = Duration::from_secs(30);
+/// The period of the ticks that the background tasks of an idle node share.
+const IDLE_TICK: Duration = Duration::from_millis(500);
 
 /// The latest measurement of a local replica.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +39,9 @@ pub(super) struct Measured {
     /// Its count of operations, and their recent rate per second.
     pub(super) requests: u64,
     pub(super) rate: u64,
+    /// The time that it has spent applying entries, and the recent part of all time.
+    pub(super) apply_time: Duration,
+    pub(super) apply_percent: u32,
 }
 
 /// Runs the replicas that the metadata places on this node.
@@ -57,6 +62,9 @@ pub(super) struct Host {
     /// The progress of the splits here, by their ids.
     pub(super) splits: Mutex<BTreeMap<ReplicaId, SplitProgress>>,
     pub(super) sizes: Mutex<BTreeMap<PartitionId, Measured>>,
+    pub(super) cpu: Mutex<CpuLoad>,
+    /// The origin of the idle ticks.
+    started: Instant,
     /// Whether the node is stopping, so that its replicas accept no leadership.
     pub(super) stopping: AtomicBool,
     /// Only for listing its group with those of the partitions.
@@ -88,6 +96,8 @@ impl Host {
             left,
             splits: Mutex::default(),
             sizes: Mutex::default(),
+            cpu: Mutex::default(),
+            started: Instant::now(),
             stopping: AtomicBool::new(false),
             metadata,
             reads: ReadPools::default(),
@@ -130,6 +140,19 @@ impl Host {
                 self.replica(partition).map(|replica| replica.group().clone())
             }
         }
+    }
+
+    /// The pause of a periodic task. On an idle node without other members it ends at the nearest shared tick, so that
+    /// all tasks wake the process once.
+    pub(super) fn pause(&self, period: Duration) -> tokio::time::Sleep {
+        let idle = self.metadata.state().members.len() == 1
+            && self.replicas.read().values().all(|replica| replica.group().is_quiescent());
+        if !idle {
+            return tokio::time::sleep(period);
+        }
+        let earliest = self.started.elapsed() + period.saturating_sub(IDLE_TICK / 2);
+        let ticks = (earliest.as_millis() / IDLE_TICK.as_millis()) as u32;
+        tokio::time::sleep_until(self.started + IDLE_TICK * ticks.saturating_add(1))
     }
 
     /// The progress of a split here.
@@ -270,6 +293,7 @@ impl Host {
             staging: self.storage.staging(),
             timers: self.config.timers.clone(),
             limits: self.config.limits.clone(),
+            limit_doublings: self.metadata.state().table.layout.limit_doublings(partition),
             seam: self.seam.clone(),
             reads: self.reads.clone(),
             expiry: self.expiry.clone(),

@@ -127,6 +127,15 @@ impl Partition {
         }
     }
 
+    /// See [`Layout::limit_doublings`](crate::types::Layout::limit_doublings).
+    pub(super) fn with_limit_doublings(mut self, doublings: u32) -> Partition {
+        self.deletions = Deletions::new(doublings);
+        self.sessions.limit_doublings = doublings;
+        self.expiry.leases.set_limit_doublings(doublings);
+        self.journal.feed.set_limit_doublings(doublings);
+        self
+    }
+
     /// A partition that belongs to no running replica.
     pub(super) fn offline(partition: PartitionId, engine: Arc<dyn Engine>) -> Partition {
         Partition::new(
@@ -300,8 +309,12 @@ impl Partition {
 
 /// A partition's state machine, for replaying the log of a stopped node.
 #[cfg(feature = "rocksdb")]
-pub(crate) fn state_machine(partition: PartitionId, engine: Arc<dyn Engine>) -> Box<dyn Apply> {
-    Box::new(Partition::offline(partition, engine))
+pub(crate) fn state_machine(
+    partition: PartitionId,
+    limit_doublings: u32,
+    engine: Arc<dyn Engine>,
+) -> Box<dyn Apply> {
+    Box::new(Partition::offline(partition, engine).with_limit_doublings(limit_doublings))
 }
 
 impl Apply for Partition {
@@ -375,9 +388,11 @@ impl Apply for Partition {
 pub(super) const REVISION: usize = size_of::<Revision>();
 
 /// A value as it is stored: the value, without copying it, and its revision.
-pub(super) fn parse_stored(stored: &Bytes) -> Result<(Bytes, Revision)> {
-    let (revision, value) = split_stored(stored)?;
-    Ok((stored.slice_ref(value), revision))
+pub(super) fn parse_stored(mut stored: Bytes) -> Result<(Bytes, Revision)> {
+    let (revision, _) = split_stored(&stored)?;
+    // A slice would allocate a reference count.
+    bytes::Buf::advance(&mut stored, REVISION);
+    Ok((stored, revision))
 }
 
 /// The revision and the value of a stored value.

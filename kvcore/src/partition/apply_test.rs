@@ -51,7 +51,7 @@ impl Bench {
 
     fn get(&self, key: &str) -> Option<(Bytes, Revision)> {
         let key = keys::data(GroupId::Partition(PartitionId(1)), key.as_bytes());
-        self.engine.get(Family::Data, &key).unwrap().map(|bytes| parse_stored(&bytes).unwrap())
+        self.engine.get(Family::Data, &key).unwrap().map(|bytes| parse_stored(bytes).unwrap())
     }
 }
 
@@ -307,4 +307,23 @@ fn level_1_sustains_500_new_sessions_a_second_and_recognizes_their_retries() {
     }
     assert_eq!(second(1, 310, 9), Outcome::Put { revision: 5000 });
     assert_eq!(second(0, 310, 310).into_result().unwrap_err().kind(), Kind::Overloaded);
+}
+
+#[test]
+fn doubled_limits_admit_more_sessions_than_the_children_of_a_split_could() {
+    let mut bench = Bench::new();
+    bench.partition = bench.partition.with_limit_doublings(3);
+    for session in 1..=40 {
+        let command = Command { session: SessionId(session), ..bench.command(put("key", "value")) };
+        assert!(matches!(bench.entry(1, vec![command])[..], [Outcome::Put { .. }]));
+    }
+    let seal = |bench: &mut Bench| {
+        bench
+            .partition
+            .decide_split(crate::types::ReplicaId(9), true, &mut Batch::default())
+            .unwrap()
+    };
+    assert!(matches!(seal(&mut bench), Outcome::Refused { .. }));
+    bench.entry(2_000, Vec::new());
+    assert_eq!(seal(&mut bench), Outcome::Found(true));
 }

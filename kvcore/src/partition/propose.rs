@@ -106,12 +106,18 @@ pub(super) struct Proposer {
 }
 
 impl Proposer {
-    pub(super) fn start(group: Group, calendar: Calendar, stamper: Stamper) -> Proposer {
-        let (queue, waiting) = mpsc::channel(QUEUE);
+    pub(super) fn start(
+        group: Group,
+        calendar: Calendar,
+        stamper: Stamper,
+        limit_doublings: u32,
+    ) -> Proposer {
+        let limit = QUEUE << limit_doublings;
+        let (queue, waiting) = mpsc::channel(limit);
         let level = Arc::<AtomicU8>::default();
         let (pauses, requested) = mpsc::channel(1);
         tokio::spawn(run(group, calendar, stamper, level.clone(), waiting, requested));
-        Proposer { queue, shares: Budget::new(QUEUE), pauses, level }
+        Proposer { queue, shares: Budget::new(limit), pauses, level }
     }
 
     /// Keeps new commands waiting in the queue, until a deadline at most. Returns once the entries in flight are applied;
@@ -141,7 +147,7 @@ impl Proposer {
     pub(super) async fn submit(&self, command: Command, held: Held) -> Result<Outcome> {
         let full = || {
             let message = "the partition has too many commands waiting; retry later";
-            Error::new(Kind::Overloaded, message).with("limit", QUEUE)
+            Error::new(Kind::Overloaded, message).with("limit", self.shares.limit())
         };
         let _share = self.shares.take_for(command.owner, 1).map_err(|_| full())?;
         let (tell, answer) = oneshot::channel();

@@ -29,6 +29,7 @@ const QUEUE: usize = 16 * 1024;
 pub(super) struct Barrier {
     group: Group,
     pool: Pool,
+    limit: usize,
     state: Arc<Mutex<State>>,
 }
 
@@ -39,8 +40,8 @@ struct State {
 }
 
 impl Barrier {
-    pub(super) fn new(group: Group, pool: Pool) -> Barrier {
-        Barrier { group, pool, state: Arc::default() }
+    pub(super) fn new(group: Group, pool: Pool, limit_doublings: u32) -> Barrier {
+        Barrier { group, pool, limit: QUEUE << limit_doublings, state: Arc::default() }
     }
 
     /// Returns when a read may go to the engine: everything up to the place that is returned is applied here.
@@ -51,12 +52,12 @@ impl Barrier {
         let (tell, proven) = oneshot::channel();
         let begin = {
             let mut state = self.state.lock();
-            if state.waiting.len() >= QUEUE {
+            if state.waiting.len() >= self.limit {
                 return Err(Error::new(
                     Kind::Overloaded,
                     "the partition has too many reads waiting; retry later",
                 )
-                .with("limit", QUEUE));
+                .with("limit", self.limit));
             }
             state.waiting.push(tell);
             !std::mem::replace(&mut state.proving, true)

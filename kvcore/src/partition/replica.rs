@@ -56,6 +56,8 @@ pub struct ReplicaOptions {
     pub timers: Timers,
     /// Limits.
     pub limits: Limits,
+    /// See [`Layout::limit_doublings`](crate::types::Layout::limit_doublings).
+    pub limit_doublings: u32,
     /// Time and chance.
     pub seam: Seam,
     /// The threads for reads from disk.
@@ -108,7 +110,8 @@ impl Replica {
             engine.clone(),
             limits::SESSIONS_PER_PARTITION,
             options.reads.apply,
-        );
+        )
+        .with_limit_doublings(options.limit_doublings);
         let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
         let time = options.pool.time().clone();
         let log_history =
@@ -132,14 +135,14 @@ impl Replica {
         })
         .await?;
         let lease = Lease::new(group.clone(), options.seam.clone());
-        let proposer = Proposer::start(group.clone(), calendar, stamper);
-        let barrier = Barrier::new(group.clone(), options.pool.clone());
+        let proposer = Proposer::start(group.clone(), calendar, stamper, options.limit_doublings);
+        let barrier = Barrier::new(group.clone(), options.pool.clone(), options.limit_doublings);
         let stopped = AtomicBool::new(false);
         Ok(Replica {
             partition,
             group,
             proposer,
-            reservations: Reservations::new(locks.clone()),
+            reservations: Reservations::new(locks.clone(), options.limit_doublings),
             locks,
             deletions,
             seam: options.seam,
@@ -370,7 +373,7 @@ impl Replica {
     }
 
     fn parse(&self, stored: Result<Option<Bytes>>) -> Result<Option<Value>> {
-        self.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))
+        self.sound(stored.and_then(|stored| stored.map(parse_stored).transpose()))
     }
 
     /// A view for reading a page after [`prove`](Replica::prove), unless the read must wait for a transaction or for expiry.

@@ -99,6 +99,7 @@ pub(super) struct Sessions {
     answers: BTreeMap<(SessionId, u64), Record>,
     /// The feature level of the entry being applied, which selects the limits.
     pub(super) level: FeatureLevel,
+    pub(super) limit_doublings: u32,
     /// When what is forgotten; a session as a whole under the number of its header.
     deadlines: BTreeSet<(u64, SessionId, u64)>,
     /// What the answers weigh.
@@ -118,6 +119,7 @@ impl Sessions {
             known: BTreeMap::new(),
             answers: BTreeMap::new(),
             level: 0,
+            limit_doublings: 0,
             deadlines: BTreeSet::new(),
             bytes: Shares::default(),
             headers: Shares::default(),
@@ -178,10 +180,7 @@ impl Sessions {
         if let Some(kind) = untimely(command, now_ms) {
             return Verdict::Refused(kind);
         }
-        let (sessions, bytes) = match self.level >= level::MANY_SESSIONS {
-            true => (limits::MANY_SESSIONS_PER_PARTITION, 2 * self.room.bytes),
-            false => (self.room.sessions, self.room.bytes),
-        };
+        let [sessions, bytes] = self.limits();
         let full = self.bytes.total() >= bytes
             || self.bytes.would_exceed(command.owner, answer_weight(&command.mutation), bytes);
         match self.known.get(&command.session) {
@@ -201,6 +200,21 @@ impl Sessions {
                 None => Verdict::Fresh,
             },
         }
+    }
+
+    /// The limits on sessions, and on the bytes of their results.
+    fn limits(&self) -> [usize; 2] {
+        let limits = match self.level >= level::MANY_SESSIONS {
+            true => [limits::MANY_SESSIONS_PER_PARTITION, 2 * self.room.bytes],
+            false => [self.room.sessions, self.room.bytes],
+        };
+        limits.map(|limit| limit << self.limit_doublings)
+    }
+
+    /// Whether the children of a split could still take writes. Each inherits all sessions, but half of a doubled limit.
+    pub(super) fn fits_children(&self) -> bool {
+        let [sessions, bytes] = self.limits().map(|limit| limit * 3 / 8);
+        self.limit_doublings == 0 || (self.known.len() <= sessions && self.bytes.total() <= bytes)
     }
 
     fn admits_session(&self, owner: Owner, limit: usize) -> bool {

@@ -55,7 +55,7 @@ pub fn audit(view: &dyn View, partition: PartitionId) -> Result<Tally> {
         let Some((last, _)) = page.last() else { return Ok(tally) };
         range.start = [last.as_ref(), &[0]].concat();
         for (key, stored) in &page {
-            let (value, revision) = parse_stored(stored)?;
+            let (value, revision) = parse_stored(stored.clone())?;
             if revision == 0 || revision > header.revision {
                 return Err(Error::new(
                     Kind::Corruption,

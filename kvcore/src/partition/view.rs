@@ -84,7 +84,7 @@ impl Moment {
     pub fn get(&self, key: &[u8]) -> Result<Option<Value>> {
         let key = keys::data(self.group(), key);
         let stored = self.view.get(Family::Data, &key);
-        self.replica.sound(stored.and_then(|stored| stored.as_ref().map(parse_stored).transpose()))
+        self.replica.sound(stored.and_then(|stored| stored.map(parse_stored).transpose()))
     }
 
     /// The revision of a key, and when it expires.
@@ -129,8 +129,9 @@ fn parse_page(Page { items, more }: Page) -> Result<(Vec<Pair>, bool)> {
     let pairs = items.into_iter().map(|Item { key, value: stored, length }| {
         let key = keys::user_key(&key)
             .ok_or_else(|| Error::new(Kind::Corruption, "a stored key is too short"))?;
-        let (value, revision) = parse_stored(&stored)?;
-        Ok(Pair { key, value, revision, left_out: length - stored.len() })
+        let left_out = length - stored.len();
+        let (value, revision) = parse_stored(stored)?;
+        Ok(Pair { key, value, revision, left_out })
     });
     Ok((pairs.collect::<Result<_>>()?, more))
 }

@@ -44,4 +44,4 @@ pub use plan::{Step, plan};
 pub use ring::{Ring, Weighted};
 pub use skew::{Shift, relief};
 pub use table::{Assignment, Replica, Table};
-pub use target::{Goal, Target, target};
+pub use target::{Goal, Target, target, target_avoiding};

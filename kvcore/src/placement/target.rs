@@ -44,6 +44,18 @@ pub fn target(
     replication_factor: u8,
     vnodes: u32,
 ) -> Target {
+    target_avoiding(current, preferred, members, replication_factor, vnodes, &|_, _| false)
+}
+
+/// As [`target`], but a node leads a partition that `avoids` it only if that avoids all its nodes.
+pub fn target_avoiding(
+    current: &[Vec<NodeId>],
+    preferred: &[Option<NodeId>],
+    members: &[Weighted],
+    replication_factor: u8,
+    vnodes: u32,
+    avoids: &dyn Fn(usize, NodeId) -> bool,
+) -> Target {
     let mut by_node = BTreeMap::new();
     for member in members {
         by_node.entry(member.node).or_insert(member);
@@ -59,7 +71,12 @@ pub fn target(
     let held = current.iter().map(|nodes| nodes.iter().filter_map(place).collect()).collect();
     let nodes = replicas::settle(held, &members, &orders, copies);
     let led = preferred.iter().map(|leader| leader.as_ref().and_then(place));
-    let leaders = leaders::choose(led, &nodes, &members, &orders);
+    let candidates = nodes.iter().enumerate().map(|(partition, all)| {
+        let mut allowed = all.clone();
+        allowed.retain(|place| node(*place).is_some_and(|node| !avoids(partition, node)));
+        if allowed.is_empty() { all.clone() } else { allowed }
+    });
+    let leaders = leaders::choose(led, &Vec::from_iter(candidates), &members, &orders);
     let goals = nodes.into_iter().zip(leaders).map(|(nodes, leader)| Goal {
         nodes: nodes.into_iter().filter_map(node).collect(),
         preferred: leader.and_then(node),

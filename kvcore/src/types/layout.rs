@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::ids::PartitionId;
 use super::key_groups::Rules;
-use super::limits::PARTITION_IDS;
+use super::limits::{DEFAULT_PARTITIONS, PARTITION_IDS};
 use super::token::Token;
 use super::watch::Filter;
 
@@ -23,6 +23,8 @@ pub struct Layout {
     split: Arc<BTreeSet<PartitionId>>,
     /// They give each key its token.
     pub rules: Rules,
+    /// Whether the cluster was created with `partitions="auto"`. It has one root, and batches are atomic only per leaf.
+    pub auto: bool,
 }
 
 impl Layout {
@@ -59,6 +61,12 @@ impl Layout {
     /// How many partitions of this width would cover all tokens.
     pub fn divisor(&self, partition: PartitionId) -> u16 {
         1 << self.index(partition).ilog2().min(15)
+    }
+
+    /// How often a partition's limits are doubled, so that an `auto` cluster admits as much as a default one. All replicas
+    /// must apply the same limits, so this never changes for a partition.
+    pub fn limit_doublings(&self, partition: PartitionId) -> u32 {
+        if self.auto { (DEFAULT_PARTITIONS / self.divisor(partition)).max(1).ilog2() } else { 0 }
     }
 
     /// The tokens of a partition.

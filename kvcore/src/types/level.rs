@@ -43,8 +43,11 @@ pub const DEPLOYS: FeatureLevel = 11;
 /// Partitions log claims of several jobs, and clients batch puts with TTLs.
 pub const CLAIM_BATCHES: FeatureLevel = 12;
 
+/// A new cluster can have `partitions="auto"`, and leaders are placed by round-trip times and `leader_zone`.
+pub const AUTO_PLACEMENT: FeatureLevel = 13;
+
 /// The highest level that this version supports.
-pub const SUPPORTED: FeatureLevel = CLAIM_BATCHES;
+pub const SUPPORTED: FeatureLevel = AUTO_PLACEMENT;
 
 /// Checks that a cluster at level `current` may use a feature.
 ///

@@ -68,6 +68,8 @@ pub const ANSWERS_BYTES: usize = 32 * 1024 * 1024;
 pub const DEADLINE_MS: u64 = (24 * 3600 + 600) * 1000;
 /// Partitions of a cluster: a power of two from 1 to this.
 pub const PARTITIONS: u16 = 4096;
+/// The root partitions of a cluster by default.
+pub(crate) const DEFAULT_PARTITIONS: u16 = 8;
 /// Partition ids are below this, so a partition holds at least 1/8192 of the tokens.
 pub(crate) const PARTITION_IDS: u16 = 16 * 1024;
 /// Maximum virtual nodes of a member of weight 1.
@@ -141,15 +143,20 @@ impl Limits {
     /// As [`check_key`](Limits::check_key) and [`check_value`](Limits::check_value) for each; `TooLarge` for
     /// more than `BATCH_OPERATIONS` of them or more than `BATCH_BYTES` in all.
     pub fn check_changes(&self, changes: &[Change]) -> Result<()> {
+        self.check_any_changes(changes)
+    }
+
+    /// The same for changes that may borrow their keys and values.
+    pub(crate) fn check_any_changes<B: AsRef<[u8]>>(&self, changes: &[Change<B>]) -> Result<()> {
         if changes.len() > BATCH_OPERATIONS {
             return Err(Error::new(Kind::TooLarge, "batch has too many operations")
                 .with("operations", changes.len())
                 .with("limit", BATCH_OPERATIONS));
         }
         for change in changes {
-            self.check_key(change.key())?;
+            self.check_key(change.key().as_ref())?;
             if let Change::Put { value, .. } = change {
-                self.check_value(value)?;
+                self.check_value(value.as_ref())?;
             }
         }
         too_large("batch is too large", changes.iter().map(Change::weight).sum(), BATCH_BYTES)

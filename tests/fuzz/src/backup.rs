@@ -76,6 +76,7 @@ fn written(mut input: Input) -> Vec<u8> {
         settings: ClusterConfig::default(),
         revision: REVISION,
         auto_split: false,
+        auto_partitions: false,
         salvaged: input.flag(),
         tls: false,
         access: Vec::new(),

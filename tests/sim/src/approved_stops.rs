@@ -37,6 +37,7 @@ pub fn check(seed: u64, counts: &mut BTreeMap<String, u64>) -> Result<(), String
     let mut seats: Vec<Seat> = hosts.iter().map(|host| Seat::new(*host, None)).collect();
     for seat in &mut seats {
         seat.bootstrap_expect = Some(size as u16);
+        seat.auto = seed.is_multiple_of(3);
         seat.start(&hosts);
     }
     for round in 1..=ROUNDS {

@@ -1,11 +1,12 @@
 //! A service's instances under a deployment tool that knows only a probe, SIGTERM and SIGKILL, and deletes each old disk.
 //!
 //! Odd seeds use ephemeral nodes. Even seeds use ordinary ones, where each old instance exits before the next new one starts.
+//! Every third seed has `partitions="auto"`, and splits during its last two events.
 
 use std::thread;
 use std::time::Duration;
 
-use kvcore::api::{CallOptions, Client, Retune};
+use kvcore::api::{CallOptions, Client, PartitionId, Retune};
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
@@ -52,15 +53,16 @@ struct Service {
     stopping: Vec<(Seat, Duration)>,
     ephemeral: bool,
     zoned: bool,
+    auto: bool,
     random: SmallRng,
 }
 
 /// Runs the scenario of one seed.
 pub fn run(seed: u64, _: &Options, told: &mut Told) -> Outcome {
     let (ephemeral, random) = (seed % 2 == 1, SmallRng::seed_from_u64(seed));
-    let zoned = seed.is_multiple_of(5);
+    let (zoned, auto) = (seed.is_multiple_of(5), seed.is_multiple_of(3));
     let mut service =
-        Service { running: Vec::new(), stopping: Vec::new(), ephemeral, zoned, random };
+        Service { running: Vec::new(), stopping: Vec::new(), ephemeral, zoned, auto, random };
     service.add(3);
     service.ready()?;
     let endpoints = Vec::from_iter((1..=HOSTS).map(address));
@@ -79,6 +81,10 @@ pub fn run(seed: u64, _: &Options, told: &mut Told) -> Outcome {
             if nth == 1 { FOR_ALL[0] } else { **events.choose(&mut service.random).unwrap() };
         history.push((name, machine::elapsed().as_secs()));
         *told.faults.entry(name.into()).or_default() += 1;
+        if auto && nth >= 2 {
+            let split = || client.split(PartitionId(nth as u16 - 2), CallOptions::default()).wait();
+            wait(RECOVERY, || split().map_err(|it| it.to_string()))?;
+        }
         let outcome = event(&mut service).and_then(|()| service.recover(&client));
         outcome.map_err(|why| format!("{history:?}: {why}"))?;
     }
@@ -92,7 +98,7 @@ pub fn run(seed: u64, _: &Options, told: &mut Told) -> Outcome {
     let last = look_again(&client, &mut seen)?;
     told.operations = seen.len();
     checks::linearizable(&seen)?;
-    checks::once(&seen, &last, true, &|_| false)?;
+    checks::once(&seen, &last, true, &|_| auto)?;
     // Ephemeral nodes would drain, and leave nothing to compare.
     if !ephemeral {
         service.close_all()?;
@@ -117,6 +123,7 @@ impl Service {
             let mut seat = Seat::new(*host, None);
             (seat.ephemeral, seat.bootstrap_expect) = (self.ephemeral, Some(3));
             seat.zone = self.zoned.then(|| (host % 3).to_string());
+            seat.auto = self.auto;
             seat.start(&all);
             self.running.push(seat);
         }

@@ -39,6 +39,8 @@ pub struct Seat {
     pub bootstrap_expect: Option<u16>,
     pub zone: Option<String>,
     pub ephemeral: bool,
+    /// Whether a new cluster has `partitions="auto"`.
+    pub auto: bool,
     /// Draws the election timeout of each start; without it the default holds.
     timeouts: Option<StdRng>,
 }
@@ -85,6 +87,7 @@ impl Seat {
             bootstrap_expect: None,
             zone: None,
             ephemeral: false,
+            auto: false,
             timeouts,
         }
     }
@@ -108,7 +111,10 @@ impl Seat {
             data_dir: Some(data_dir(self.host).into()),
             join: join.map(|other| address(*other)).collect(),
             zone: self.zone.clone(),
-            founding: Founding { partitions: Some(PARTITIONS), ..Founding::default() },
+            founding: Founding {
+                partitions: (!self.auto).then_some(PARTITIONS),
+                ..Founding::default()
+            },
             storage: StorageConfig {
                 memory_limit: 16 * MIB,
                 log_budget: 64 * MIB,
@@ -119,7 +125,7 @@ impl Seat {
             ..NodeConfig::default()
         };
         let mut config = NodeOptions::from(config);
-        config.ephemeral = self.ephemeral;
+        (config.ephemeral, config.auto_partitions) = (self.ephemeral, self.auto);
         config.bootstrap_expect =
             self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into());
         *self.life() = Life::Starting;

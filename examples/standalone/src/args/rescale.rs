@@ -11,7 +11,7 @@ pub struct RescaleFlags {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     replication_factor: Option<u8>,
     /// Whether partitions split by themselves, with their size and the number of nodes; initially on, unless the cluster
-    /// was created with --partitions or by an older version
+    /// was created with a partition count or by an older version
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     auto_split: Option<bool>,
     /// The size above which a partition splits by itself, 1MiB to 1TiB; initially 1GiB

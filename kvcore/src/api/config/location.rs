@@ -182,7 +182,7 @@ fn parse_setting(place: &Place, pair: &str) -> Result<(&'static str, SettingValu
     }
     let value = setting
         .check(decode(value)?)
-        .map_err(|_| refused("invalid value").with("expected", setting.value_type().expected()))?;
+        .map_err(|_| refused("invalid value").with("expected", setting.expected()))?;
     Ok((setting.name, value))
 }
 

@@ -122,6 +122,8 @@ pub(in crate::api) enum Apply {
     Path(fn(&mut Settings, PathBuf)),
     Bool(fn(&mut Settings, bool)),
     Integer(fn(&mut Settings, i128) -> std::result::Result<(), TryFromIntError>),
+    /// `None` stands for `auto`.
+    CountOrAuto(fn(&mut Settings, Option<u16>)),
     Float(fn(&mut Settings, f64)),
     Seconds(fn(&mut Settings, Duration)),
     Bytes(fn(&mut Settings, u64)),
@@ -170,12 +172,22 @@ impl Setting {
             Apply::Text(_) => SettingType::Text,
             Apply::Path(_) => SettingType::Path,
             Apply::Bool(_) => SettingType::Bool,
-            Apply::Integer(_) => SettingType::Integer,
+            Apply::Integer(_) | Apply::CountOrAuto(_) => SettingType::Integer,
             Apply::Float(_) => SettingType::Float,
             Apply::Seconds(_) => SettingType::Seconds,
             Apply::Bytes(_) => SettingType::Bytes,
             Apply::Addresses(_) => SettingType::Addresses,
         }
+    }
+
+    /// Whether the text `auto` is a value besides those of its type.
+    pub fn accepts_auto(&self) -> bool {
+        matches!(self.apply, Apply::CountOrAuto(_))
+    }
+
+    /// Describes the values for error messages.
+    pub fn expected(&self) -> &'static str {
+        if self.accepts_auto() { "an integer or auto" } else { self.value_type().expected() }
     }
 
     /// Checks a value as [`Settings::set`] would, and returns it in typed form.
@@ -190,13 +202,16 @@ impl Setting {
 
     fn typed(&self, value: SettingValue) -> Result<SettingValue> {
         let SettingValue::Text(text) = value else { return Ok(value) };
+        if self.accepts_auto() && text == "auto" {
+            return Ok(text.into());
+        }
         self.value_type().parse(&text).ok_or_else(|| self.invalid().with("value", text))
     }
 
     fn invalid(&self) -> Error {
         Error::new(Kind::InvalidArgument, "invalid value for setting")
             .with("setting", self.name)
-            .with("expected", self.value_type().expected())
+            .with("expected", self.expected())
     }
 }
 
@@ -240,6 +255,10 @@ impl Settings {
             (Apply::Addresses(store), SettingValue::Addresses(value)) => store(self, value),
             (Apply::Integer(store), SettingValue::Integer(value)) => {
                 store(self, value).map_err(|_| out_of_range(value))?;
+            }
+            (Apply::CountOrAuto(store), SettingValue::Text(_)) => store(self, None),
+            (Apply::CountOrAuto(store), SettingValue::Integer(value)) => {
+                store(self, Some(value.try_into().map_err(|_| out_of_range(value))?));
             }
             (Apply::Bytes(store), SettingValue::Integer(value)) => {
                 store(self, value.try_into().map_err(|_| out_of_range(value))?);

@@ -60,10 +60,13 @@ pub(in crate::api) static TABLE: &[Setting] = &[
     Setting {
         name: "partitions",
         value_name: "PARTITIONS",
-        help: "Number of partitions at bootstrap, a power of two; if it is set, they do not split by themselves",
-        default: "8, or that of the existing cluster",
+        help: "Partitions of a new cluster: auto starts with one and splits it when that helps; with \
+               a number, a power of two, they do not split by themselves",
+        default: "8 (auto if ephemeral), or that of the existing cluster",
         scope: SettingScope::Node,
-        apply: Apply::Integer(|s, v| v.try_into().map(|v| s.node.founding.partitions = Some(v))),
+        apply: Apply::CountOrAuto(|s, v| {
+            (s.node.founding.partitions, s.node.auto_partitions) = (v, v.is_none())
+        }),
     },
     Setting {
         name: "replication_factor",
@@ -98,6 +101,14 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         default: "none",
         scope: SettingScope::Node,
         apply: Apply::Text(|s, v| s.node.zone = Some(v)),
+    },
+    Setting {
+        name: "leader_zone",
+        value_name: "ZONE",
+        help: "Zone whose replicas lead whenever they can; give all nodes the same value",
+        default: "none; the replicas near a quorum lead",
+        scope: SettingScope::Node,
+        apply: Apply::Text(|s, v| s.node.leader_zone = Some(v)),
     },
     Setting {
         name: "weight",

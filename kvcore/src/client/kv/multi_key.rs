@@ -28,7 +28,7 @@ type Places = Vec<(PartitionId, Vec<usize>)>;
 /// Which keys of a call are read or changed as one step. It makes no difference until a partition splits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Grouping {
-    /// Those of one root partition, which takes a transaction if they lie in several leaves.
+    /// Those of one root partition, which takes a transaction if they lie in several leaves. In an `auto` cluster, as `Leaf`.
     Root,
     /// Those of one leaf.
     Leaf,
@@ -242,8 +242,8 @@ impl Client {
             let group = match grouping {
                 // It must be the same for every attempt, whatever rules are declared in between.
                 _ if !narrow => layout.root_of(key),
-                Grouping::Root => layout.ancestry(leaf).last().unwrap_or(leaf),
-                Grouping::Leaf => leaf,
+                Grouping::Root if !layout.auto => layout.ancestry(leaf).last().unwrap_or(leaf),
+                Grouping::Root | Grouping::Leaf => leaf,
             };
             let (narrowest, places) = groups.entry(group).or_insert((leaf, Vec::new()));
             *narrowest = if narrow { layout.common_ancestor(*narrowest, leaf) } else { group };

@@ -57,6 +57,7 @@ impl KnownLayout {
         self.set_roots(routes.partitions.try_into().unwrap_or(0));
         self.learn(routes.leaves.iter().map(|leaf| leaf.partition));
         self.learn_rules(&routes.rules);
+        self.0.layout.write().auto = routes.auto_partitions;
         self.0.has_routes.store(true, Ordering::Release);
     }
 

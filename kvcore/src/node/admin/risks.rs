@@ -13,7 +13,7 @@ use crate::metadata::{Member, State};
 use crate::node::context::Core;
 use crate::placement::Replica;
 use crate::rpc::message::{Pong, Risks};
-use crate::types::{NodeId, PartitionId, ReplicaId};
+use crate::types::{NodeId, PartitionId, ReplicaId, level};
 
 const DAY: i64 = 86_400;
 /// How long before its expiry a certificate gets a warning. The example alert rules use the same periods.
@@ -102,6 +102,7 @@ pub(super) fn warnings(
             "nodes {one} and {other} have no link{more}; repair the network between them"
         ));
     }
+    warnings.extend(ignored_leader_zone(state, pongs));
     warnings.extend(missing_revocations(pongs));
     warnings.extend(state.active().flat_map(|member| of_member(member, pongs)));
     warnings
@@ -115,6 +116,23 @@ pub(super) fn of_member(
     let risks = pongs.get(&member.node).and_then(|pong| pong.risks.as_ref());
     let named = |risk| format!("node {} at {} {risk}", member.node, member.address);
     risks.into_iter().flat_map(describe).map(named)
+}
+
+fn ignored_leader_zone(state: &State, pongs: &BTreeMap<NodeId, Pong>) -> Option<String> {
+    let mut zones = pongs.values().map(|pong| &pong.leader_zone).filter(|zone| !zone.is_empty());
+    let zone = zones.next()?;
+    if let Err(error) = level::require(state.level, level::AUTO_PLACEMENT, "leader_zone") {
+        return Some(error.message().into());
+    }
+    if let Some(other) = zones.find(|other| *other != zone) {
+        return Some(format!(
+            "nodes have leader_zone {zone:?} and {other:?}; give all the same value"
+        ));
+    }
+    let mut in_zone = state.members.values().filter(|member| member.zone.as_ref() == Some(zone));
+    (!in_zone.any(|member| state.holds(member.node))).then(|| {
+        format!("leader_zone {zone:?} has no replica; check its spelling, and that a node there is up and stores data")
+    })
 }
 
 /// Lists are not replicated, so a revocation holds only on the nodes that were given it.

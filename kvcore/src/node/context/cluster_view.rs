@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::Presence;
 use super::leader_backoff::LeaderBackoff;
+use super::round_trips::RoundTrips;
 use crate::metadata::{Change, Decision, Metadata, State};
 use crate::rpc::message::{self, executed, reply, request};
 use crate::rpc::{Pool, convert};
@@ -45,6 +46,9 @@ pub(crate) struct Vitals {
     pub(crate) leaving: bool,
     pub(crate) closing: bool,
     pub(crate) drain_bytes: Option<u64>,
+    pub(crate) cpu: message::CpuLoad,
+    pub(crate) round_trips: Vec<message::RoundTrip>,
+    pub(crate) leader_zone: String,
 }
 
 impl Vitals {
@@ -68,6 +72,7 @@ pub(crate) struct ClusterView {
     pub(crate) vitals: Mutex<BTreeMap<NodeId, Vitals>>,
     /// The members that failed too recently to be given leadership.
     pub(crate) leader_backoff: Mutex<LeaderBackoff>,
+    pub(crate) round_trips: Mutex<RoundTrips>,
     /// When the access policy here was last known to be the latest.
     pub(crate) policy_confirmed: Mutex<Option<Instant>>,
 }
@@ -92,6 +97,21 @@ impl ClusterView {
     /// The other members that report a stalled disk.
     pub(crate) fn stalled_peers(&self) -> BTreeSet<NodeId> {
         self.vitals.lock().iter().filter(|(_, it)| it.stalled).map(|(node, _)| *node).collect()
+    }
+
+    /// The known round-trip times to the members with which this node shares a partition.
+    pub(crate) fn replica_round_trips(&self) -> Vec<message::RoundTrip> {
+        let (state, known) = (self.state(), self.round_trips.lock());
+        let held = state.table.iter().filter(|(_, placed)| placed.replica_on(self.node).is_some());
+        let peers =
+            BTreeSet::from_iter(held.flat_map(|(_, placed)| &placed.replicas).map(|it| it.node));
+        let measured = peers.into_iter().filter_map(|node| {
+            Some(message::RoundTrip {
+                node: node.0,
+                microseconds: known.get(node)?.as_micros().try_into().ok()?,
+            })
+        });
+        measured.collect()
     }
 
     /// The largest difference between the wall clocks of this node and the members with a link.

@@ -13,6 +13,7 @@ mod departure;
 mod disk;
 mod leader_backoff;
 mod presence;
+mod round_trips;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -25,6 +26,7 @@ pub(super) use self::departure::Departed;
 pub use self::departure::Departure;
 pub(super) use self::disk::Disk;
 pub(super) use self::presence::Presence;
+pub(super) use self::round_trips::NEAR;
 use super::compaction::Compaction;
 use super::host::Host;
 use super::outbox::Outbox;

@@ -18,6 +18,7 @@ pub(crate) struct Presence {
     pub(crate) closing: AtomicBool,
     pub(crate) drain_bytes: Option<u64>,
     pub(crate) backs_up: bool,
+    pub(crate) leader_zone: String,
     pub(crate) sees_other_cluster: AtomicBool,
     /// The recorded time of the last backup, and since when this node has known it.
     pub(super) backup_seen: Mutex<Option<(u64, Instant)>>,
@@ -34,6 +35,7 @@ impl Presence {
             drain_bytes: options.ephemeral.then_some(drain_bytes),
             sees_other_cluster: AtomicBool::new(false),
             backup_seen: Mutex::default(),
+            leader_zone: options.leader_zone.clone().unwrap_or_default(),
             backs_up: options.backup.dir.is_some(),
         }
     }

@@ -26,7 +26,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, counters: &Counters)
     let mut misses = BTreeMap::new();
     let mut terms = BTreeSet::new();
     loop {
-        tokio::time::sleep(period).await;
+        host.pause(period).await;
         let before = std::mem::take(&mut misses);
         let led = host.groups_that(Group::leads);
         let now: BTreeSet<_> =

@@ -16,7 +16,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
         update(cluster, host);
         // This notes when a new backup became known.
         cluster.last_backup_ms();
-        tokio::time::sleep(PERIOD).await;
+        host.pause(PERIOD).await;
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::node::context::{Departed, Departure, Disk};
+use crate::node::host::Host;
 use crate::node::storage::space::Keeper;
 use crate::types::Error;
 
@@ -16,7 +17,7 @@ const CALM: Duration = Duration::from_millis(200);
 const AMPLE: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Runs until it is dropped. Stops the node if its directory is no longer in place.
-pub(crate) async fn run(disk: &Disk, departed: &Departed, mut keeper: Keeper) {
+pub(crate) async fn run(host: &Host, disk: &Disk, departed: &Departed, mut keeper: Keeper) {
     if disk.storage.directory().is_none() {
         return;
     }
@@ -39,6 +40,7 @@ pub(crate) async fn run(disk: &Disk, departed: &Departed, mut keeper: Keeper) {
             Err(_) => return,
         };
         let ample = disk.space.room().is_some_and(|room| room > AMPLE);
-        tokio::time::sleep(if ample { CALM } else { PERIOD }).await;
+        let pause = if ample { host.pause(CALM) } else { tokio::time::sleep(PERIOD) };
+        pause.await;
     }
 }

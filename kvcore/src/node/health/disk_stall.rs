@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::node::context::Disk;
+use crate::node::host::Host;
 use crate::types::config::Timers;
 use crate::types::{Bug, planted};
 
@@ -13,13 +14,13 @@ const PERIOD: Duration = Duration::from_millis(500);
 const STALL: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(disk: &Disk, timers: &Timers) {
+pub(crate) async fn run(host: &Host, disk: &Disk, timers: &Timers) {
     if disk.storage.directory().is_none() {
         return;
     }
     let (limit, mut before) = (STALL.max(2 * timers.election_max), Duration::ZERO);
     loop {
-        tokio::time::sleep(PERIOD).await;
+        host.pause(PERIOD).await;
         let waited = disk.storage.log_stalled_for();
         // Two samples, so that a pause of this process is not taken for a stall.
         let stalled = waited >= limit && before >= PERIOD && !planted(Bug::IgnoredStall);

@@ -47,7 +47,8 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
             None => Some(cluster.pool.node(*node).last_received()? + silence),
         };
         let others = state.members.keys().filter(|node| **node != cluster.node);
-        let next = others.filter_map(fails_at).min().unwrap_or_else(|| Instant::now() + silence);
+        let next =
+            others.filter_map(fails_at).min().unwrap_or_else(|| host.pause(silence).deadline());
         if next > Instant::now() {
             // The channel ends with the node.
             if let Ok(Err(_)) = tokio::time::timeout_at(next, linked.changed()).await {

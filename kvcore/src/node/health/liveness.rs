@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 
 use crate::metadata::Change;
 use crate::node::context::{ClusterView, Departed, Departure, Disk, Vitals};
+use crate::node::host::Host;
 use crate::rpc::message::{self, reply, request};
 use crate::types::NodeId;
 
@@ -21,9 +22,11 @@ const PERIOD: Duration = Duration::from_millis(500);
 const DECIDE: Duration = Duration::from_secs(2);
 /// How long a member may take to say how it is.
 const PING: Duration = Duration::from_secs(1);
+/// Pings may queue at a node whose workers are busy for this many percent of the time.
+const BUSY: u32 = 70;
 
 /// Runs until it is dropped.
-pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed) {
+pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk, departed: &Departed) {
     let mut told = BTreeMap::<NodeId, String>::new();
     let mut watch = cluster.metadata.watch();
     let mut links = cluster.pool.linked();
@@ -42,7 +45,8 @@ pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed)
         let linked = cluster.reachable();
         let missing = state.members.keys().filter(|node| !linked.contains(node));
         missing.for_each(|node| cluster.pool.node(*node).dial());
-        ask(cluster, departed).await;
+        ask(cluster, host, departed).await;
+        cluster.round_trips.lock().retain(|node| state.members.contains_key(node));
         disk.storage.staging().set_rate(disk.move_rate(&cluster.state()));
         let moved =
             state.members.get(&cluster.node).is_some_and(|me| me.address != cluster.address);
@@ -56,18 +60,19 @@ pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed)
         tokio::select! {
             _ = watch.changed() => {}
             _ = links.changed() => {}
-            () = tokio::time::sleep(PERIOD) => {}
+            () = host.pause(PERIOD) => {}
         }
     }
 }
 
 /// Asks every member with a link how it is. One that does not answer is left as it was: its link says
 /// whether it is there.
-async fn ask(cluster: &ClusterView, departed: &Departed) {
+async fn ask(cluster: &ClusterView, host: &Host, departed: &Departed) {
     let linked = cluster.pool.linked().borrow().clone();
     let (sent_ms, sent) = (cluster.pool.wall_ms(), tokio::time::Instant::now());
+    let round_trips = cluster.metadata.group().leads();
     let asked = linked.iter().map(|node| {
-        let ping = request::Body::Ping(message::Ping::default());
+        let ping = request::Body::Ping(message::Ping { round_trips, ..message::Ping::default() });
         let answer = cluster.pool.node(*node).call(ping, PING);
         async move { (*node, answer.await) }
     });
@@ -82,6 +87,8 @@ async fn ask(cluster: &ClusterView, departed: &Departed) {
         cluster.pool.set_relay(node, unlinked);
         if let Ok(reply::Body::Pong(pong)) = answer {
             cluster.pool.time().learn_from_member(node, &pong, sent.elapsed());
+            let busy = host.cpu.lock().busy_percent.max(pong.cpu.unwrap_or_default().busy_percent);
+            cluster.round_trips.lock().record(node, sent.elapsed(), busy >= BUSY);
             let clock_offset_ms = clock_offset(pong.time_ms, sent_ms, cluster.pool.wall_ms());
             cluster.vitals.lock().insert(node, Vitals { clock_offset_ms, ..Vitals::from(&*pong) });
             cluster.pool.incarnations().set_rejection(node, None);

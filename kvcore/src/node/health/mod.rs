@@ -1,7 +1,7 @@
 //! Failure detection and failover.
 //!
 //! - `liveness` tracks which members are reachable.
-//! - `report` builds this node's health report.
+//! - `report` builds this node's health report, with its use of the `cpu`.
 //! - `failover` starts elections when a leader's node is lost.
 //! - `check_quorum` makes a leader without a quorum step down.
 //! - `clocks` keeps cluster time current.
@@ -10,6 +10,7 @@
 
 pub(super) mod check_quorum;
 pub(super) mod clocks;
+mod cpu;
 pub(super) mod disk_monitor;
 pub(super) mod disk_stall;
 pub(super) mod failover;

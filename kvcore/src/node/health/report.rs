@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::cpu;
 use crate::engine::{Family, keys};
 use crate::node::context::{ClusterView, Disk, Vitals};
 use crate::node::host::{Host, Measured};
@@ -40,6 +41,9 @@ impl From<&message::Pong> for Vitals {
             leaving: pong.leaving,
             closing: pong.closing,
             drain_bytes: pong.drain_bytes,
+            cpu: pong.cpu.unwrap_or_default(),
+            round_trips: pong.round_trips.clone(),
+            leader_zone: pong.leader_zone.clone(),
             ..Vitals::default()
         }
     }
@@ -62,6 +66,8 @@ pub(crate) fn own(cluster: &ClusterView, host: &Host, disk: &Disk) -> Vitals {
         leaving: cluster.state().members.get(&cluster.node).is_some_and(|me| me.leaving),
         closing: cluster.presence.closing.load(Ordering::Relaxed),
         drain_bytes: cluster.presence.drain_bytes,
+        cpu: *host.cpu.lock(),
+        leader_zone: cluster.presence.leader_zone.clone(),
         ..Vitals::default()
     }
 }
@@ -87,6 +93,7 @@ pub(crate) fn led(cluster: &ClusterView, host: &Host, disk: &Disk) -> Vec<messag
         let split = state.scale.splits.get(&partition);
         Some(message::PartitionSize {
             requests: measured.rate,
+            apply_percent: measured.apply_percent,
             copied: split.map_or(0, |split| host.split_progress(split.id).copied_bytes),
             partition: partition.0.into(),
             bytes: measured.bytes,
@@ -110,22 +117,29 @@ pub(crate) fn ready(cluster: &ClusterView, host: &Host, disk: &Disk, targets: &[
 
 /// Runs until it is dropped.
 pub(crate) async fn run(host: &Arc<Host>, disk: &Disk) {
-    let mut last = Instant::now();
+    let (mut last, mut meter) = (Instant::now(), cpu::Meter::default());
     loop {
         let passed = std::mem::replace(&mut last, Instant::now()).elapsed();
         let (measuring, storage) = (host.clone(), disk.storage.clone());
-        let measured =
-            tokio::task::spawn_blocking(move || measure(&measuring, &storage, passed)).await;
-        match measured {
-            Ok(Ok(sizes)) => *host.sizes.lock() = sizes,
-            // The state is being opened anew, perhaps.
-            Ok(Err(error)) => tracing::debug!(%error, "cannot measure replica sizes"),
-            // Only the end of the node ends it.
-            Err(_) => return,
-        }
+        let runtime = tokio::runtime::Handle::current();
+        let measured = tokio::task::spawn_blocking(move || {
+            let load = meter.measure(&runtime, passed);
+            *measuring.cpu.lock() = load;
+            match measure(&measuring, &storage, passed) {
+                Ok(sizes) => *measuring.sizes.lock() = sizes,
+                // The engine may be reopening.
+                Err(error) => tracing::debug!(%error, "cannot measure replica sizes"),
+            }
+            meter
+        })
+        .await;
+        // It fails only when the node stops.
+        let Ok(returned) = measured else { return };
+        meter = returned;
         let due = Instant::now() + PERIOD;
         loop {
-            tokio::time::sleep(STEP).await;
+            host.pause(STEP).await;
+            meter.note_worker();
             if Instant::now() >= due || lacks_some(host) {
                 break;
             }
@@ -157,7 +171,11 @@ fn measure(
         let rate = before.get(&partition).map_or(0, |before| {
             moving_average(before.rate, requests.saturating_sub(before.requests), passed)
         });
-        Ok((partition, Measured { bytes, whole, requests, rate }))
+        let apply_time = replica.group().apply_time();
+        let apply_percent = before
+            .get(&partition)
+            .map_or(0, |before| cpu::percent(apply_time.saturating_sub(before.apply_time), passed));
+        Ok((partition, Measured { bytes, whole, requests, rate, apply_time, apply_percent }))
     };
     replicas.iter().map(size).collect()
 }
@@ -179,6 +197,7 @@ pub(crate) struct Size {
     /// As in [`message::PartitionSize`].
     pub(crate) requests: u64,
     pub(crate) copied: u64,
+    pub(crate) apply_percent: u32,
     /// The node that has reported it.
     pub(crate) leader: NodeId,
 }
@@ -204,8 +223,10 @@ pub(crate) async fn sizes(
     }
     let mut sizes = BTreeMap::new();
     for (leader, led) in reports {
-        for message::PartitionSize { partition, bytes, sent, requests, copied } in led {
-            let size = Size { bytes, sent, requests, copied, leader };
+        for message::PartitionSize { partition, bytes, sent, requests, copied, apply_percent } in
+            led
+        {
+            let size = Size { bytes, sent, requests, copied, apply_percent, leader };
             sizes.insert(convert::partition_id(partition), size);
         }
     }
@@ -216,6 +237,7 @@ pub(crate) async fn sizes(
 pub(crate) fn vitals(cluster: &ClusterView, host: &Host, disk: &Disk) -> BTreeMap<NodeId, Vitals> {
     let (reachable, mut vitals) = (cluster.reachable(), cluster.vitals.lock().clone());
     vitals.retain(|node, _| reachable.contains(node));
-    vitals.insert(cluster.node, own(cluster, host, disk));
+    let round_trips = cluster.replica_round_trips();
+    vitals.insert(cluster.node, Vitals { round_trips, ..own(cluster, host, disk) });
     vitals
 }

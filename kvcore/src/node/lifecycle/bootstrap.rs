@@ -92,7 +92,7 @@ impl Seeker<'_> {
                     cluster: ClusterId(self.seam.next_u128().max(1)),
                     metadata: Metadata::FOUNDER,
                     level: config.feature_level.unwrap_or(level::SUPPORTED),
-                    founding: Some(config.founding.found(config.data_dir.is_some())?),
+                    founding: Some(config.new_cluster()?),
                 });
             } else {
                 flag = rival.is_none_or(|rival| self.node < rival);
@@ -310,6 +310,11 @@ pub(crate) async fn found(
     };
     let change = match level {
         0 => Change::Found { cluster: cluster.id, config, founder },
+        level::AUTO_PLACEMENT..
+            if options.founding.partitions.is_none() && config.partitions == 1 =>
+        {
+            Change::FoundAuto { cluster: cluster.id, config, founder, level }
+        }
         level::SCALING.. if options.founding.partitions.is_none() => {
             Change::FoundSplitting { cluster: cluster.id, config, founder, level }
         }

@@ -10,6 +10,7 @@ use itertools::Itertools;
 use tokio::time::Instant;
 
 use crate::node::context::ClusterView;
+use crate::node::host::Host;
 use crate::rpc::{Pool, Probed};
 use crate::types::Result;
 use crate::types::config::{NodeOptions, is_dns_name};
@@ -95,12 +96,12 @@ async fn probe_entry(
 
 /// Dials the nodes of this cluster that `join` leads to, while members are missing, and reports another cluster behind
 /// the same name. Runs until it is dropped.
-pub(super) async fn run(cluster: &ClusterView, options: &NodeOptions) {
+pub(super) async fn run(host: &Host, cluster: &ClusterView, options: &NodeOptions) {
     let named = options.join.iter().any(|entry| is_dns_name(entry));
     let (mut discovery, mut pause) = (Discovery::new(&cluster.pool, options), SHORTEST);
     let mut probed = Instant::now();
     loop {
-        tokio::time::sleep(pause).await;
+        host.pause(pause).await;
         let (state, reachable) = (cluster.state(), cluster.reachable());
         let missing = named && state.active().any(|member| !reachable.contains(&member.node));
         if !missing && cluster.metadata.group().has_working_leader() {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::metadata::Member;
 use crate::node::context::{ClusterView, Departed, Departure, Disk};
+use crate::node::host::Host;
 use crate::node::storage::Storage;
 use crate::node::storage::directory::PEERS;
 use crate::raft::blocking;
@@ -113,10 +114,10 @@ async fn drops_link(cluster: &ClusterView, member: &Member) -> bool {
 }
 
 /// Saves the records regularly, and stops the node if a member rejects it later. Runs until it is dropped.
-pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed) {
+pub(crate) async fn run(host: &Host, cluster: &ClusterView, disk: &Disk, departed: &Departed) {
     let saving = async {
         loop {
-            tokio::time::sleep(SAVE).await;
+            host.pause(SAVE).await;
             save(cluster, disk).await;
         }
     };
@@ -124,7 +125,7 @@ pub(crate) async fn run(cluster: &ClusterView, disk: &Disk, departed: &Departed)
         // Counted in periods, so that a pause of this process does not count.
         let mut rejected = Duration::ZERO;
         loop {
-            tokio::time::sleep(PERIOD).await;
+            host.pause(PERIOD).await;
             match cluster.pool.incarnations().rejection() {
                 None | Some(Rejection::Opening) => rejected = Duration::ZERO,
                 // Longer than a starting duplicate waits, so that it is the one to stop.

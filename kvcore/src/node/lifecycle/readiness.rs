@@ -102,7 +102,7 @@ impl Readiness {
     /// Runs until it is dropped.
     pub(crate) async fn run(mut self) {
         while self.update().await.is_ok() {
-            tokio::time::sleep(PERIOD).await;
+            self.host.pause(PERIOD).await;
         }
     }
 

@@ -391,6 +391,7 @@ impl Ground {
             presence: Presence::new(&self.config, !resumed),
             vitals: Mutex::default(),
             leader_backoff: Mutex::default(),
+            round_trips: Mutex::default(),
             policy_confirmed: Mutex::default(),
         });
         let (stalled, corrupt_metadata) = (AtomicBool::new(false), AtomicBool::new(false));

@@ -36,13 +36,13 @@ pub(super) fn spawn_all(
         }};
     }
     spawn!(reconciler::run, [cluster, host, disk, backups, departed]);
-    spawn!(disk_monitor::run, [disk, departed], keeper);
-    spawn!(disk_stall::run, [disk, cluster.timers]);
+    spawn!(disk_monitor::run, [host, disk, departed], keeper);
+    spawn!(disk_stall::run, [host, disk, cluster.timers]);
     spawn!(log_compaction::run, [cluster, host, disk]);
-    spawn!(reclaim::run, [disk]);
+    spawn!(reclaim::run, [host, disk]);
     spawn!(compaction::run, [compaction, disk.storage]);
     spawn!(usage::run, [cluster, host, quotas]);
-    spawn!(liveness::run, [cluster, disk, departed]);
+    spawn!(liveness::run, [cluster, host, disk, departed]);
     spawn!(clocks::run, [cluster, host]);
     spawn!(executor::run, [cluster, host, disk]);
     spawn!(scheduler::run, [cluster, host, disk]);
@@ -57,9 +57,9 @@ pub(super) fn spawn_all(
     spawn!(sweeper::run, [service]);
     spawn!(scrub::run, [cluster, host, disk, counters, options, seam]);
     spawn!(report::run, [host, disk]);
-    spawn!(discovery::run, [cluster, options]);
+    spawn!(discovery::run, [host, cluster, options]);
     spawn!(settings::run, [cluster, disk, options]);
     tasks.spawn(backups::run(core.clone(), handlers.clone()).boxed());
     spawn!(removal::run, [cluster, departed], handlers);
-    spawn!(incarnation::run, [cluster, disk, departed]);
+    spawn!(incarnation::run, [host, cluster, disk, departed]);
 }

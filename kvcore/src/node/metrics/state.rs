@@ -81,6 +81,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("replica_lag_entries", Some(lag(&core.host)), "The most log entries that a follower of a leader on this node lacks."),
         ("leaders", count(status.leaders), "Partitions that this node leads."),
         ("leader_changes_total", Some(core.counters.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
+        ("workers_busy_percent", Some(core.host.cpu.lock().busy_percent.into()), "How much of the last seconds this node's worker threads ran or waited for a core."),
         ("moves", count(status.moves), "Replica moves in progress in the cluster."),
         ("splits", count(state.scale.splits.len()), "Partition splits in progress in the cluster."),
         ("transactions_prepared", count(core.host.replicas().iter().map(|replica| replica.prepared_transactions()).sum()), "Transactions that hold locks, summed over this node's replicas."),

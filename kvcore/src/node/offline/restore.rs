@@ -27,6 +27,7 @@ struct Plan {
     revision: Revision,
     policy: Policy,
     auto_split: bool,
+    auto_partitions: bool,
 }
 
 /// Restores a backup into a directory without distkv data. An error from `proceed` ends it. On failure it removes what it
@@ -112,7 +113,8 @@ impl Plan {
             policy = policy.changed(change, crate::types::access::secret()?)?;
         }
         let revision = header.restored_revision(options.revision_floor, seam.clock.wall_ms())?;
-        Ok(Plan { config, revision, policy, auto_split: header.auto_split })
+        let auto_partitions = header.auto_partitions && config.partitions == 1;
+        Ok(Plan { config, revision, policy, auto_split: header.auto_split, auto_partitions })
     }
 
     fn write(
@@ -145,11 +147,9 @@ impl Plan {
             tags.try_for_each(|tag| offline::create(&wal.log(tag)?, node, &mut batch))
         });
         created.and(wal.close())?;
-        batch.put(
-            Family::Meta,
-            keys::state(GroupId::Metadata),
-            State::unfounded(self.policy, self.auto_split, rules).encode()?,
-        );
+        let mut state = State::unfounded(self.policy, self.auto_split, rules);
+        state.scale.auto_partitions = self.auto_partitions;
+        batch.put(Family::Meta, keys::state(GroupId::Metadata), state.encode()?);
         importer.write(&batch)?;
         engine.flush()?;
         proceed(Progress {

@@ -86,7 +86,7 @@ pub struct Salvage {
 impl Salvage {
     pub(crate) fn open(dirs: &[PathBuf], now_ms: u64) -> Result<Salvage> {
         let mut report = SalvageReport::default();
-        let survivors = dirs
+        let mut survivors = dirs
             .iter()
             .map(|dir| Survivor::open(dir, &mut report.findings))
             .collect::<Result<Vec<_>>>()?;
@@ -119,6 +119,7 @@ impl Salvage {
         } else {
             Layout::new(settings.partitions)
         };
+        survivors.iter_mut().for_each(|survivor| survivor.layout = known.clone());
         let (layout, surviving) =
             (leaves::layout(known, &survivors), leaves::surviving(&survivors));
         let choose = |report: &mut SalvageReport, id: PartitionId| {
@@ -178,6 +179,7 @@ impl Salvage {
             revision: summaries.iter().map(|summary| summary.revision).max().unwrap_or(0),
             salvaged: true,
             auto_split: state.scaling().auto_split,
+            auto_partitions: state.scale.auto_partitions,
             tls: dirs.iter().any(|dir| dir.join(TLS_REQUIRED).exists()),
             access: state.policy.changes(),
         };

@@ -10,7 +10,7 @@ use crate::node::storage::directory::{Directory, LOG, SNAPSHOTS, STATE};
 use crate::node::storage::identity::Identity;
 use crate::raft::offline;
 use crate::raft::verify::{self, Interrupted};
-use crate::types::{ClusterId, Error, GroupId, Kind, PartitionId, Result};
+use crate::types::{ClusterId, Error, GroupId, Kind, Layout, PartitionId, Result};
 use crate::wal::{self, Position, Tag};
 use crate::{metadata, partition};
 
@@ -23,6 +23,8 @@ pub(super) struct Survivor {
     pub(super) tags: BTreeSet<Tag>,
     /// The partitions of which it has applied entries.
     pub(super) stored: Vec<PartitionId>,
+    /// Gives the limits with which the logs of partitions are replayed.
+    pub(super) layout: Layout,
     state: Arc<dyn View>,
     wal: Option<wal::Inspection>,
     interrupted: Vec<Interrupted>,
@@ -97,6 +99,7 @@ impl Survivor {
             interrupted.extend(tolerate(snapshot, path, findings)?);
         }
         Ok(Survivor {
+            layout: Layout::default(),
             path: path.to_owned(),
             cluster: identity.and_then(|identity| identity.place).map(|place| place.cluster),
             tags,
@@ -153,7 +156,9 @@ impl Survivor {
         let engine: Arc<dyn Engine> = Arc::new(ScratchEngine::new(below));
         let mut machine = match tag.group {
             GroupId::Metadata => metadata::state_machine(engine.clone()),
-            GroupId::Partition(id) => partition::state_machine(id, engine.clone()),
+            GroupId::Partition(id) => {
+                partition::state_machine(id, self.layout.limit_doublings(id), engine.clone())
+            }
         };
         let replayed = offline::replay(self.wal.as_ref(), tag, engine.as_ref(), machine.as_mut())?;
         Ok((engine, replayed))

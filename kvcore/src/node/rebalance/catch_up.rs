@@ -42,7 +42,7 @@ impl Progress {
 pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
     let mut watched = BTreeMap::<ReplicaId, Progress>::new();
     loop {
-        tokio::time::sleep(PERIOD).await;
+        host.pause(PERIOD).await;
         let (state, mut before) = (cluster.state(), std::mem::take(&mut watched));
         let limit = state.tuning.dead_node_timeout().clamp(SHORTEST, LONGEST);
         for (&partition, &step) in state.moves.iter().filter(|(_, step)| !step.lost) {

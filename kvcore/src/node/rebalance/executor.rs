@@ -59,7 +59,7 @@ pub(crate) async fn run(cluster: &Arc<ClusterView>, host: &Host, disk: &Disk) {
             }
         }
         transfers.step(cluster, disk, &led).await;
-        drop(tokio::time::timeout(PERIOD, watch.changed()).await);
+        drop(tokio::time::timeout_at(host.pause(PERIOD).deadline(), watch.changed()).await);
     }
 }
 

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use itertools::Itertools;
 
+use super::leader_location::Avoided;
 use crate::metadata::State;
 use crate::node::context::Vitals;
-use crate::placement::{Replica, Step, Target, Weighted, plan, target};
+use crate::placement::{Replica, Step, Target, plan, target_avoiding};
 use crate::types::{Bug, Error, NodeId, PartitionId, Result, planted};
 
 /// A target, and the way to it.
@@ -26,12 +27,13 @@ pub(crate) struct Proposal {
 impl Proposal {
     /// What should be with the members there are.
     pub(crate) fn of(state: &State) -> Proposal {
-        Proposal::with(state, &state.weighted(), state.replication_factor())
+        Proposal::avoiding(state, &Avoided::new())
     }
 
-    /// What should be if these were the members that are to hold replicas. A group of `copies` or fewer is
-    /// not made smaller: what a dead node holds is replaced, or kept.
-    pub(crate) fn with(state: &State, members: &[Weighted], copies: usize) -> Proposal {
+    /// The same with limits on who leads. No group shrinks below the replication factor: a dead node's replica is
+    /// replaced, or kept.
+    pub(crate) fn avoiding(state: &State, avoided: &Avoided) -> Proposal {
+        let (members, copies) = (state.weighted(), state.replication_factor());
         let partitions = Vec::from_iter(state.table.iter().map(|(partition, _)| partition));
         let nodes = |partition: PartitionId| {
             state.destined(partition).iter().map(|replica| replica.node).collect()
@@ -40,7 +42,10 @@ impl Proposal {
         let preferred: Vec<Option<NodeId>> =
             state.table.iter().map(|(_, assignment)| assignment.preferred).collect();
         let factor = state.scaling().replication_factor;
-        let goal = target(&current, &preferred, members, factor, state.config.vnodes);
+        let avoids =
+            |at: usize, node| partitions.get(at).is_some_and(|id| avoided.contains(&(*id, node)));
+        let goal =
+            target_avoiding(&current, &preferred, &members, factor, state.config.vnodes, &avoids);
         let mut held: BTreeMap<PartitionId, usize> =
             partitions.iter().copied().zip(current.iter().map(Vec::len)).collect();
         let mut steps = plan(&current, &goal);

@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use super::capacity::Berths;
 use super::dead_members::{DeadMembers, remove_empty};
-use super::plan::{
-    Proposal, arrives, decides, endangers_quorum, is_balancing, on_probation, propose,
-};
+use super::leader_location::{self, Avoided};
+use super::plan::{Proposal, arrives, decides, endangers_quorum, is_balancing, on_probation};
+use super::saturation::Saturation;
 use super::{metadata_voters, skew, spares, split_policy};
 use crate::metadata::{Change, State};
 use crate::node::context::{ClusterView, Disk, Vitals};
@@ -53,7 +53,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
             // Whoever leads next begins anew: what was seen here before may be long ago by then.
             rebalancer = Rebalancer::default();
         }
-        drop(tokio::time::timeout(PERIOD, watch.changed()).await);
+        drop(tokio::time::timeout_at(host.pause(PERIOD).deadline(), watch.changed()).await);
     }
 }
 
@@ -67,6 +67,9 @@ struct Rebalancer {
     /// Since when the disks of members have been full.
     full: BTreeMap<NodeId, Instant>,
     dead: DeadMembers,
+    /// The replicas that should not lead, as of the last call of `balance`.
+    avoided: Avoided,
+    saturation: Saturation,
     sizes: Option<(Instant, BTreeMap<PartitionId, Size>)>,
     /// When a split of a partition was last seen in progress, while that partition is a leaf.
     splitting: BTreeMap<PartitionId, Instant>,
@@ -127,10 +130,15 @@ impl Rebalancer {
             .retain(|id, seen| state.table.layout.is_leaf(*id) && seen.elapsed() < BACKOFF);
         self.splitting.extend(state.scale.splits.keys().map(|id| (*id, Instant::now())));
         if !state.scaling().auto_split && state.scale.requested.is_empty() {
+            self.saturation = Saturation::default();
             return Ok(());
         }
         let (sizes, vitals) =
             (self.sizes(cluster, host, disk).await, report::vitals(cluster, host, disk));
+        for partition in self.saturation.update(&state, &sizes, &vitals, &self.avoided) {
+            cluster.decide(&Change::RequestSplit { partition }, DECIDE).await?;
+            tracing::info!(%partition, "requested a split, because the partition's leader is saturated");
+        }
         for (partition, reason) in split_policy::wanted(&state, &sizes) {
             match split_policy::obstacle(
                 &cluster.state(),
@@ -170,7 +178,9 @@ impl Rebalancer {
         self.compared = Some(Instant::now());
         let (sizes, vitals) =
             (self.sizes(cluster, host, disk).await, report::vitals(cluster, host, disk));
-        let exchanges = blocking(move || Ok(skew::exchanges(&state, &sizes, &vitals))).await?;
+        let avoided = self.avoided.clone();
+        let exchanges =
+            blocking(move || Ok(skew::exchanges(&state, &sizes, &vitals, &avoided))).await?;
         for (changes, skewed) in exchanges.iter().zip(&mut self.skewed) {
             *skewed = if changes.is_empty() { 0 } else { *skewed + 1 };
             if *skewed >= SKEWED {
@@ -223,11 +233,16 @@ impl Rebalancer {
     /// Decides the next moves and preferences.
     async fn balance(&mut self, cluster: &ClusterView, host: &Host, disk: &Disk) -> Result<()> {
         let state = cluster.state();
+        let avoided = leader_location::avoided(&state, &report::vitals(cluster, host, disk));
+        if avoided != self.avoided {
+            (self.avoided, self.balanced) = (avoided.clone(), None);
+        }
         if !state.founded() || self.balanced == Some(state.epoch()) {
             return Ok(());
         }
         self.note_abandoned(&state);
-        let proposal = propose(state.clone()).await?;
+        let current = state.clone();
+        let proposal = blocking(move || Ok(Proposal::avoiding(&current, &avoided))).await?;
         let mut waiting = !state.moves.is_empty();
         if !proposal.steps.is_empty() {
             waiting = true;

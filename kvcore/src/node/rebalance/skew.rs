@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use super::leader_location::Avoided;
 use crate::metadata::{Change, State};
 use crate::node::context::Vitals;
 use crate::node::health::report::Size;
-use crate::placement::{Shift, relief, target};
+use crate::placement::{Shift, relief, target_avoiding};
 use crate::types::{NodeId, PartitionId};
 
 /// A node's excess is ignored below these.
@@ -19,6 +20,7 @@ pub(crate) fn exchanges(
     state: &State,
     sizes: &BTreeMap<PartitionId, Size>,
     vitals: &BTreeMap<NodeId, Vitals>,
+    avoided: &Avoided,
 ) -> [Vec<Change>; 2] {
     let (members, mut ids) = (state.weighted(), Vec::new());
     let (mut held, mut preferred, mut bytes, mut rates) = (vec![], vec![], vec![], vec![]);
@@ -30,9 +32,10 @@ pub(crate) fn exchanges(
         bytes.push(size.bytes);
         rates.push(size.requests);
     }
+    let avoids = |at: usize, node| ids.get(at).is_some_and(|id| avoided.contains(&(*id, node)));
     let goals = |held: &[Vec<NodeId>], preferred: &[Option<NodeId>]| {
         let factor = state.scaling().replication_factor;
-        target(held, preferred, &members, factor, state.config.vnodes).partitions
+        target_avoiding(held, preferred, &members, factor, state.config.vnodes, &avoids).partitions
     };
     let holds = |at: usize, node: NodeId| held.get(at).is_some_and(|nodes| nodes.contains(&node));
     let fits = |at: usize, node: NodeId| {
@@ -52,7 +55,9 @@ pub(crate) fn exchanges(
         goals(&after, &preferred).iter().zip(&after).all(|(goal, nodes)| same(&goal.nodes, nodes))
     });
     let leaders: Vec<_> = preferred.iter().map(|node| Vec::from_iter(*node)).collect();
-    let follows = |at: usize, node| holds(at, node) && preferred.get(at) != Some(&Some(node));
+    let follows = |at: usize, node| {
+        holds(at, node) && !avoids(at, node) && preferred.get(at) != Some(&Some(node))
+    };
     let transfers =
         relief(&rates, &leaders, &members, &follows, LEAST_RATE).into_iter().find(|shifts| {
             let mut after = preferred.clone();

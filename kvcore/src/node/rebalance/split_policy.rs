@@ -1,6 +1,7 @@
 //! Which partitions should split, and what a split has to wait for. Pure functions of the metadata and the nodes' reports.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::metadata::State;
 use crate::node::context::Vitals;
@@ -11,6 +12,8 @@ use crate::types::{Layout, NodeId, PartitionId, level, limits};
 const PER_NODE: usize = 2;
 /// A split was in vain if one half is this many times as large as the other.
 const UNEVEN: u64 = 4;
+/// How long a node must have run to count in an `auto` cluster, unless the dead node timeout is shorter.
+const AUTO_UPTIME: Duration = Duration::from_secs(300);
 const MIB: u64 = 1024 * 1024;
 
 /// What a split has to wait for.
@@ -40,11 +43,11 @@ pub(crate) fn wanted(
         } else if !scaling.auto_split {
             None
         } else if sizes.get(&id).is_some_and(|size| size.bytes > scaling.split_size)
-            && !is_mostly_one_group(layout, sizes, id)
+            && (layout.rules.is_empty() || !has_most_of_parent(layout, sizes, id, |it| it.bytes))
         {
             Some("size")
         } else {
-            (usize::from(layout.divisor(id)) < PER_NODE * staying).then_some("nodes")
+            is_too_wide(state, id, staying).then_some("nodes")
         }
     };
     let free =
@@ -55,16 +58,24 @@ pub(crate) fn wanted(
     by_id.into_iter().take(left).collect()
 }
 
-/// Whether a leaf has most of what its parent would have. Hashing alone divides evenly, so a further split would not help.
-fn is_mostly_one_group(
+/// Whether a partition must split to spread over so many nodes. An `auto` cluster does not while each holds all data.
+fn is_too_wide(state: &State, partition: PartitionId, nodes: usize) -> bool {
+    let layout = &state.table.layout;
+    usize::from(layout.divisor(partition)) < PER_NODE * nodes
+        && (!layout.auto || nodes > state.scaling().replication_factor.into())
+}
+
+/// Whether a leaf has most of its parent's load. Hashing divides evenly, so the load is on one key or key group, and a
+/// further split would not help.
+pub(super) fn has_most_of_parent(
     layout: &Layout,
     sizes: &BTreeMap<PartitionId, Size>,
     leaf: PartitionId,
+    load: fn(&Size) -> u64,
 ) -> bool {
-    let bytes = |id| sizes.get(&id).map_or(0, |size| size.bytes);
-    let others = |parent| layout.leaves_of(parent).filter(|id| *id != leaf).map(bytes).sum::<u64>();
-    !layout.rules.is_empty()
-        && layout.parent(leaf).is_some_and(|parent| others(parent) < bytes(leaf) / UNEVEN)
+    let load = |id| sizes.get(&id).map_or(0, load);
+    let others = |parent| layout.leaves_of(parent).filter(|id| *id != leaf).map(load).sum::<u64>();
+    layout.parent(leaf).is_some_and(|parent| others(parent) < load(leaf) / UNEVEN)
 }
 
 /// Why a split cannot begin now. `vitals` has the reachable nodes.
@@ -85,14 +96,18 @@ pub(crate) fn obstacle(
         return waiting("the partition's replicas are moving".into());
     }
     let Some(size) = size else { return waiting("the partition's size is not known yet".into()) };
-    let established =
-        state.storing().filter(|it| vitals.get(&it.node).is_some_and(|it| !it.is_new(state)));
-    let needs = |nodes| usize::from(state.table.layout.divisor(partition)) < PER_NODE * nodes;
+    let uptime = match state.table.layout.auto {
+        true => AUTO_UPTIME.min(state.tuning.dead_node_timeout()),
+        false => state.tuning.probation(),
+    };
+    let counts = |report: &Vitals| report.uptime.is_none_or(|it| it >= uptime);
+    let established = state.storing().filter(|it| vitals.get(&it.node).is_some_and(counts));
+    let needs = |nodes| is_too_wide(state, partition, nodes);
     let for_nodes =
         !state.scale.requested.contains(&partition) && size.bytes <= state.scaling().split_size;
     // The extra nodes of a deploy are gone before they count.
     if for_nodes && needs(state.storing().count()) && !needs(established.count()) {
-        return waiting("some nodes are down, or have only just started".into());
+        return waiting(format!("some nodes are down, or have run for less than {uptime:?}"));
     }
     let holders = state.destined(partition);
     for node in holders.iter().map(|replica| replica.node) {
@@ -143,4 +158,4 @@ pub(crate) fn assume_all(
 
 #[cfg(test)]
 #[path = "split_policy_test.rs"]
-mod tests;
+pub(super) mod tests;

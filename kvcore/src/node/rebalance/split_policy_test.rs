@@ -91,3 +91,38 @@ fn a_leaf_that_is_mostly_one_key_group_is_not_split_again_for_its_size() {
     state.table.layout.rules.push(crate::types::key_groups::Colocation::QUEUES);
     assert!(!splits(&state, GIB) && splits(&state, 900 * GIB));
 }
+
+/// One partition on the first three of so many nodes, led by the first.
+pub(crate) fn auto_cluster(nodes: u64) -> State {
+    let mut state = cluster(nodes, true);
+    (state.level, state.table) = (level::AUTO_PLACEMENT, Table::empty(1));
+    state.table.layout.auto = true;
+    state.table.partitions[0].replicas =
+        (1..=nodes.min(3)).map(|id| Replica { id: ReplicaId(id), node: NodeId(id) }).collect();
+    state.table.partitions[0].preferred = Some(NodeId(1));
+    state.rescale(Rescale { replication_factor: Some(3), ..Rescale::default() }).unwrap();
+    state
+}
+
+#[test]
+fn an_auto_cluster_splits_once_nodes_outnumber_replicas_and_keeps_its_limits() {
+    for (nodes, partitions) in [(1, 1), (3, 1), (4, 8), (12, 32)] {
+        let mut state = auto_cluster(nodes);
+        assume_all(&mut state, &mut BTreeMap::new());
+        let layout = &state.table.layout;
+        assert_eq!(layout.count(), partitions, "{nodes} nodes");
+        let limits: u16 = layout.leaves().map(|leaf| 1 << layout.limit_doublings(leaf)).sum();
+        assert_eq!(limits, partitions.max(8));
+    }
+}
+
+#[test]
+fn the_extra_node_of_a_slow_deploy_does_not_split_an_auto_cluster() {
+    let waits = |seconds| {
+        let uptime = Some(Duration::from_secs(seconds));
+        let report = Vitals { uptime, room: Some(GIB), ..Vitals::default() };
+        let vitals = (1..=4).map(|node| (NodeId(node), report.clone())).collect();
+        obstacle(&auto_cluster(4), PartitionId(0), Some(&size(MIB)), &vitals).is_some()
+    };
+    assert!(waits(290) && !waits(300));
+}

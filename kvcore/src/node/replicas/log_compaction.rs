@@ -69,7 +69,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host, disk: &Disk) {
     let mut written = 0;
     let mut sample = (Instant::now(), 0);
     loop {
-        tokio::time::sleep(PERIOD).await;
+        host.pause(PERIOD).await;
         let full = disk.space.level() > Level::Plenty;
         let budget = if full { LITTLE } else { budget };
         let held = burden(disk.storage.log_weight());

@@ -29,7 +29,7 @@ pub(crate) async fn run(cluster: &ClusterView, host: &Host) {
     let (mut calm, mut next) = (Calm::new(), Instant::now());
     loop {
         if Instant::now() >= next {
-            next = Instant::now() + period;
+            next = host.pause(period).deadline();
             calm = ask(cluster, host, &calm, period).await;
         }
         let due = wake_overdue(host);

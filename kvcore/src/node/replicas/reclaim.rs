@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::node::context::Disk;
+use crate::node::host::Host;
 use crate::node::storage::space::Level;
 use crate::raft::blocking;
 
@@ -12,10 +13,10 @@ const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(64);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(disk: &Disk) {
+pub(crate) async fn run(host: &Host, disk: &Disk) {
     let (mut pause, running) = (FIRST_PAUSE, Arc::new(()));
     while disk.storage.directory().is_some() {
-        tokio::time::sleep(pause).await;
+        host.pause(pause).await;
         if disk.space.level() == Level::Plenty {
             pause = FIRST_PAUSE;
             continue;

@@ -100,7 +100,7 @@ pub(crate) async fn run(
             _ = watch.changed() => {}
             _ = departure.changed() => {}
             () = host.alarm() => {}
-            () = tokio::time::sleep(PERIOD) => {}
+            () = host.pause(PERIOD) => {}
         }
     }
 }

@@ -180,7 +180,7 @@ impl Job<'_> {
             }
         }
         parent.cancel_split(self.split).await?;
-        tracing::warn!(partition = %self.parent, "cancelled a split, because a node is down, leaving or cannot copy the partition, or a transaction is stuck; it will be tried again");
+        tracing::warn!(partition = %self.parent, "cancelled a split, because a node is down, leaving or cannot copy the partition, a transaction is stuck, or too many results are stored; it will be tried again");
         self.record(SplitStep::Cancelled).await
     }
 

@@ -22,8 +22,8 @@ use crate::rpc::message::{self, execute, reply, request};
 use crate::rpc::operation::{Retry, Route, describe_execute, weight};
 use crate::rpc::waits::Wait;
 use crate::types::{
-    Command, Consistency, Error, Freshness, Kind, Layout, Limits, Mutation, NodeId, PartitionId,
-    Result, Room,
+    Change, Command, Consistency, Error, Freshness, Kind, Layout, Limits, Mutation, NodeId,
+    PartitionId, Result, Room,
 };
 
 /// How often a request is passed on from node to node at most: to somebody who holds the partition,
@@ -46,8 +46,11 @@ fn partition_of(limits: &Limits, layout: &Layout, route: Route<'_>) -> Result<Pa
             Ok(layout.leaf_of(key))
         }
         Route::Changes(batch) => {
-            let changes: Vec<_> = batch.changes.iter().cloned().map(Into::into).collect();
-            limits.check_changes(&changes)?;
+            let changes = batch.changes.iter().map(|change| match &change.value {
+                Some(value) => Change::Put { key: &change.key, value },
+                None => Change::Delete { key: &change.key },
+            });
+            limits.check_any_changes(&Vec::from_iter(changes))?;
             let keys = batch.changes.iter().map(|change| change.key.as_ref());
             named(layout, batch.partition, keys)
         }

@@ -142,7 +142,9 @@ fn partitions(
 
 /// Has the replicas prove their freshness concurrently, and leaves out those that fail or are slow.
 async fn ready(host: &Host, partitions: &[PartitionId], freshness: Freshness) -> Ready {
-    let distinct: BTreeSet<_> = partitions.iter().copied().collect();
+    // `collect` would sort all of them first.
+    let mut distinct = BTreeSet::<PartitionId>::new();
+    distinct.extend(partitions);
     let prove = |partition| async move {
         let replica = host.replica(partition).filter(|it| serves(it, freshness.anywhere()))?;
         let how = replica.prove(freshness.consistency).await.ok()?;

@@ -29,6 +29,7 @@ pub(super) fn routes(cluster: &ClusterView, host: &Host) -> Result<message::Rout
         log_times: cluster.pool.time().log_times(),
         epoch: state.epoch().0,
         partitions: layout.roots().into(),
+        auto_partitions: layout.auto,
         leaders,
         members: members(cluster),
         cluster: convert::cluster_bytes(Some(cluster.id)),

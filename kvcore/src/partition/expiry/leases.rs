@@ -38,6 +38,7 @@ pub(in crate::partition) struct Leases(Arc<Mutex<Table>>);
 struct Table {
     leases: BTreeMap<LeaseId, LeaseState>,
     counts: Shares,
+    limit_doublings: u32,
     /// Ended leases come first.
     by_deadline: BTreeSet<(Option<u64>, LeaseId)>,
     /// The ended lease that was last reported as overdue. Not replicated.
@@ -48,7 +49,7 @@ struct Table {
 
 impl Table {
     fn is_full_for(&self, owner: Owner) -> bool {
-        let limit = limits::LEASES_PER_PARTITION;
+        let limit = limits::LEASES_PER_PARTITION << self.limit_doublings;
         self.leases.len() >= limit || self.counts.would_exceed(owner, 1, limit)
     }
 
@@ -68,8 +69,13 @@ impl Table {
 }
 
 impl Leases {
+    pub(in crate::partition) fn set_limit_doublings(&self, doublings: u32) {
+        self.0.lock().limit_doublings = doublings;
+    }
+
     pub(in crate::partition) fn load(&self, view: &dyn View, group: GroupId) -> Result<()> {
-        let mut table = Table::default();
+        let mut table =
+            Table { limit_doublings: self.0.lock().limit_doublings, ..Table::default() };
         records::each(view, keys::lease_range(group), usize::MAX, &mut |item| {
             let [lease] = records::numbers(&item.key)?;
             let (state, owner) = records::decode_owned(&item.value)?;

@@ -48,7 +48,7 @@ impl Partition {
     ) -> Result<Outcome> {
         if !seal {
             self.split.cancelled = self.split.cancelled.max(split);
-        } else if split <= self.split.cancelled {
+        } else if split <= self.split.cancelled || !self.sessions.fits_children() {
             return Ok(Outcome::Refused { code: Kind::Conflict.code(), revision: None });
         } else if self.locks.any_held() {
             return Ok(Outcome::Contended);

@@ -39,7 +39,7 @@ impl Replica {
     /// Seals the partition for a split, once no transaction holds locks in it.
     ///
     /// # Errors
-    /// `Unavailable` if one still does; `Conflict` if the split was cancelled; as [`write`](Replica::write).
+    /// `Unavailable` if one still does; `Conflict` if the split was cancelled, or must be because of too many sessions; as [`write`](Replica::write).
     pub async fn seal(&self, split: ReplicaId) -> Result<()> {
         let _draining = self.tracker.drain();
         let unlocked = || (self.locks.prepared() == 0).then_some(());

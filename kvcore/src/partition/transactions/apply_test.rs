@@ -86,7 +86,7 @@ impl Fixture {
 
     fn get(&self, key: &str) -> Option<(Bytes, Revision)> {
         let key = keys::data(GroupId::Partition(HERE), key.as_bytes());
-        self.engine.get(Family::Data, &key).unwrap().map(|bytes| parse_stored(&bytes).unwrap())
+        self.engine.get(Family::Data, &key).unwrap().map(|bytes| parse_stored(bytes).unwrap())
     }
 
     fn inquire(&mut self, attempt: AttemptId) -> bool {

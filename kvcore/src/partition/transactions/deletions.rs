@@ -22,6 +22,7 @@ struct Shared {
     list: Mutex<List>,
     /// The count without the batch under construction.
     written: AtomicU64,
+    limit_doublings: u32,
 }
 
 #[derive(Default)]
@@ -33,6 +34,10 @@ struct List {
 }
 
 impl Deletions {
+    pub(in crate::partition) fn new(limit_doublings: u32) -> Deletions {
+        Deletions(Arc::new(Shared { limit_doublings, ..Shared::default() }))
+    }
+
     /// Accounts for deletions whose keys are unknown.
     pub(in crate::partition) fn skip(&self, number: u64) {
         let mut list = self.0.list.lock();
@@ -46,7 +51,7 @@ impl Deletions {
         list.count = list.count.wrapping_add(1);
         list.bytes += OVERHEAD + key.len();
         list.keys.push_back(Bytes::copy_from_slice(key));
-        while list.bytes > BYTES
+        while list.bytes > BYTES << self.0.limit_doublings
             && let Some(oldest) = list.keys.pop_front()
         {
             list.bytes -= OVERHEAD + oldest.len();

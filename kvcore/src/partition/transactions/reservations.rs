@@ -76,8 +76,8 @@ impl Drop for Release<'_> {
 }
 
 impl Reservations {
-    pub(in crate::partition) fn new(locks: Locks) -> Reservations {
-        Reservations { locks, budget: Budget::new(BYTES), all: Mutex::default() }
+    pub(in crate::partition) fn new(locks: Locks, limit_doublings: u32) -> Reservations {
+        Reservations { locks, budget: Budget::new(BYTES << limit_doublings), all: Mutex::default() }
     }
 
     /// Adds or replaces a reservation.
@@ -192,7 +192,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_reservation_holds_back_younger_conflicting_operations_until_it_expires() {
-        let reservations = Reservations::new(Locks::default());
+        let reservations = Reservations::new(Locks::default(), 0);
         let [old, middle, young] = [1, 2, 3].map(|began_ms| Priority { began_ms, nonce: 0 });
         reservations.add(Owner::NONE, middle, writing(b"a"), Duration::MAX);
         assert!(reservations.hold_back(young, || writing(b"a")));
@@ -205,7 +205,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_new_operation_waits_for_a_reservation_that_is_dated_in_the_future() {
-        let reservations = Reservations::new(Locks::default());
+        let reservations = Reservations::new(Locks::default(), 0);
         let future = Priority { began_ms: 11_000, nonce: u64::MAX };
         reservations.add(Owner::NONE, future, writing(b"a"), Duration::MAX);
         let new = Priority { began_ms: reservations.after_all(1_000), nonce: 0 };
@@ -218,7 +218,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_release_wakes_a_bounded_number_of_waiters() {
         const WAITERS: u64 = 500;
-        let (reservations, polls) = (&Reservations::new(Locks::default()), &Cell::new(0));
+        let (reservations, polls) = (&Reservations::new(Locks::default(), 0), &Cell::new(0));
         let nth = |began_ms| Priority { began_ms, nonce: 0 };
         let mut waiters = FuturesUnordered::from_iter((1..=WAITERS).map(|age| {
             let turn =
@@ -239,7 +239,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_waiter_gets_its_turn_when_a_reservation_expires() {
-        let (reservations, begun) = (Reservations::new(Locks::default()), Instant::now());
+        let (reservations, begun) = (Reservations::new(Locks::default(), 0), Instant::now());
         let turn = |began_ms| {
             let priority = Priority { began_ms, nonce: 0 };
             reservations.take_turn(Owner::NONE, priority, writing(b"a"), TURN_WAIT, TURN_WAIT / 5)
@@ -250,7 +250,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn turns_go_by_age_and_nothing_holds_back_an_exempt_operation() {
-        let reservations = Reservations::new(Locks::default());
+        let reservations = Reservations::new(Locks::default(), 0);
         let [old, young] = [0, 2].map(|began_ms| Priority { began_ms, nonce: began_ms });
         let turn = |of| {
             reservations.take_turn(Owner::NONE, of, writing(b"a"), Duration::MAX, LONGEST_HOLD)

@@ -78,11 +78,16 @@ impl Feed {
     }
 
     /// Replaces everything by what was loaded.
-    pub(super) fn replace(&self, subscriptions: Subscriptions, header: Header) {
+    pub(super) fn replace(&self, mut subscriptions: Subscriptions, header: Header) {
         let mut shared = self.lock();
+        subscriptions.limit = shared.subscriptions.limit;
         shared.end_polls();
         let (last_poll, tail) = (shared.last_poll, Tail::new(header.position));
         *shared = Shared { subscriptions, header, tail, last_poll, ..Shared::default() };
+    }
+
+    pub(in crate::partition) fn set_limit_doublings(&self, doublings: u32) {
+        self.lock().subscriptions.limit = crate::types::limits::SUBSCRIPTION_BYTES << doublings;
     }
 
     /// Publishes a written batch, and hands its chunks to the polls that wait for one of its keys.

@@ -86,6 +86,8 @@ pub(super) struct Subscriptions {
     /// The number of prefixes of each length.
     lengths: BTreeMap<usize, usize>,
     weight: Shares,
+    /// The limit on that weight.
+    pub(super) limit: usize,
     /// The last second in which no subscription was found unused.
     all_used: u32,
     created: Instant,
@@ -94,7 +96,15 @@ pub(super) struct Subscriptions {
 impl Default for Subscriptions {
     fn default() -> Subscriptions {
         let (keys, prefixes, lengths, weight) = Default::default();
-        Subscriptions { keys, prefixes, lengths, weight, all_used: 0, created: Instant::now() }
+        Subscriptions {
+            keys,
+            prefixes,
+            lengths,
+            weight,
+            limit: limits::SUBSCRIPTION_BYTES,
+            all_used: 0,
+            created: Instant::now(),
+        }
     }
 }
 
@@ -114,12 +124,12 @@ impl Subscriptions {
 
     /// Whether a subscription to `key` would exceed its owner's share.
     pub(super) fn exceeds_share(&self, owner: Owner, key: &[u8]) -> bool {
-        self.weight.would_exceed(owner, OVERHEAD + key.len(), limits::SUBSCRIPTION_BYTES)
+        self.weight.would_exceed(owner, OVERHEAD + key.len(), self.limit)
     }
 
     /// The same, or whether the partition's limit is reached.
     pub(super) fn is_full_for(&self, owner: Owner, key: &[u8]) -> bool {
-        self.weight.total() >= limits::SUBSCRIPTION_BYTES || self.exceeds_share(owner, key)
+        self.weight.total() >= self.limit || self.exceeds_share(owner, key)
     }
 
     pub(super) fn filters(&self) -> impl Iterator<Item = Filter<&[u8]>> {
@@ -215,7 +225,7 @@ impl Subscriptions {
     /// after a restart nothing counts as unused and can make room.
     pub(super) fn select_unused(&mut self, floor: Option<u64>) -> Vec<Filter> {
         let recent = self.second().saturating_sub(UNUSED.as_secs() as u32);
-        let (weight, half) = (&self.weight, limits::SUBSCRIPTION_BYTES / 2);
+        let (weight, half) = (&self.weight, self.limit / 2);
         let keys = self.keys.iter_mut().map(|entry| (true, entry));
         let mut unused: Vec<_> = (keys.chain(self.prefixes.iter_mut().map(|entry| (false, entry))))
             .filter(|(_, (_, it))| {

@@ -1,6 +1,7 @@
 //! Decides when a group is idle, and moves its leader and followers into [quiescence](crate::raft::replication::quiescence).
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -120,6 +121,16 @@ impl Group {
     /// When the clock of this follower is to go on unless it hears of its leader before, if it stands still.
     pub fn waits_until(&self) -> Option<Instant> {
         self.quiescence.waits_until()
+    }
+
+    /// Whether the replica's timers are stopped.
+    pub fn is_quiescent(&self) -> bool {
+        self.quiescence.is_quiet()
+    }
+
+    /// The time that the replica has spent applying entries, without waits.
+    pub fn apply_time(&self) -> Duration {
+        Duration::from_nanos(self.apply_nanos.load(Ordering::Relaxed))
     }
 
     /// Has the replica's clock go on.

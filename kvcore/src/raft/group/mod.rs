@@ -95,6 +95,7 @@ pub struct Group {
     generation: Generation,
     stop: Arc<watch::Sender<bool>>,
     ended: Ended,
+    apply_nanos: Arc<std::sync::atomic::AtomicU64>,
     pub(super) lease: Lease,
     pub(super) quiescence: Arc<Quiescence>,
 }
@@ -133,6 +134,7 @@ impl Group {
         // An installation that was interrupted is finished here, which takes its time.
         let (machine, ended) = blocking(move || StateMachine::open(parts)).await?;
         machine.check_continues(&log)?;
+        let apply_nanos = machine.busy.clone();
         if machine.position().map(|at| at.index) > log.state().last.map(|at| at.index) {
             // What the others agreed on was applied before it was in the log here, and the log failed. It
             // is told to go on behind the state, which must not fall back then.
@@ -202,6 +204,7 @@ impl Group {
             generation,
             stop,
             ended,
+            apply_nanos,
             lease,
             quiescence,
         };

@@ -104,6 +104,10 @@ impl Quiescence {
         self.wake(|clock| clock == Clock::Leads);
     }
 
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.quiet.load(Ordering::SeqCst)
+    }
+
     /// Notes that the leader itself was heard.
     pub(crate) fn note_heard(&self) {
         self.state.lock().heard = Some(Instant::now());

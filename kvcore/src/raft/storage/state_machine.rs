@@ -10,6 +10,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -108,6 +109,8 @@ pub struct StateMachine {
     hold: Hold,
     parts: Parts,
     applied: Applied,
+    /// The nanoseconds spent applying entries, without waits.
+    pub(in crate::raft) busy: Arc<AtomicU64>,
 }
 
 impl StateMachine {
@@ -144,7 +147,7 @@ impl StateMachine {
         }
         let ended = hold.ended();
         let applied = Applied::default();
-        let mut machine = StateMachine { hold, parts, applied };
+        let mut machine = StateMachine { hold, parts, applied, busy: Arc::default() };
         machine.load()?;
         Ok((machine, ended))
     }
@@ -205,6 +208,7 @@ impl StateMachine {
         });
         let payloads: Vec<Bytes> = payloads.collect();
         self.parts.apply.prefetch(&payloads).await?;
+        let mut begun = Some(tokio::time::Instant::now());
         let mut batch =
             Batch::with_capacity(payloads.iter().map(Bytes::len).sum::<usize>() + BESIDES);
         let mut replies = Vec::with_capacity(run.len());
@@ -224,8 +228,16 @@ impl StateMachine {
             self.applied.position = Some(at);
         }
         batch.put(Family::Meta, keys::applied(self.parts.tag.group), self.applied.encode()?);
-        let engine = self.parts.engine.clone();
-        let written = self.patiently(|| std::future::ready(engine.write(&batch))).await;
+        let (engine, busy) = (self.parts.engine.clone(), self.busy.clone());
+        let write = || {
+            let written = engine.write(&batch);
+            busy.fetch_add(
+                begun.take().map_or(0, |it| it.elapsed().as_nanos() as u64),
+                Ordering::Relaxed,
+            );
+            std::future::ready(written)
+        };
+        let written = self.patiently(write).await;
         written.map_err(|error| self.blame(error))?;
         self.parts.lease.note_applied(self.applied.position);
         self.parts.apply.wrote(&batch);

@@ -20,7 +20,8 @@ pub struct ClusterConfig {
 
 impl Default for ClusterConfig {
     fn default() -> Self {
-        ClusterConfig { partitions: 8, replication_factor: 3, vnodes: 64, durable: true }
+        let partitions = limits::DEFAULT_PARTITIONS;
+        ClusterConfig { partitions, replication_factor: 3, vnodes: 64, durable: true }
     }
 }
 

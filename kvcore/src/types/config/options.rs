@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::cluster::out_of_range;
+use super::cluster::{ClusterConfig, out_of_range};
 use super::node::{DEFAULT_LISTEN, NodeConfig, is_dns_name, listen_address};
 use super::security::TlsConfig;
 use crate::types::error::{Error, Kind, Result};
@@ -44,6 +44,12 @@ pub struct NodeOptions {
     pub drain_timeout: Option<Duration>,
     /// The backups that the cluster takes by itself.
     pub backup: BackupSchedule,
+    /// `partitions="auto"`: unless `founding` has a count, a new cluster starts with one partition, which splits when that
+    /// helps. An existing cluster keeps its partitions. `ephemeral` implies it. Default: false.
+    pub auto_partitions: bool,
+    /// The zone whose replicas lead whenever they can. Give all nodes the same value. Default: none; leaders are the
+    /// replicas near a quorum.
+    pub leader_zone: Option<String>,
     /// Whether `listen` was set by name, even to its default.
     pub(crate) listen_chosen: bool,
     /// For a node that has been a member: the only cluster that it may join, and addresses to try besides `join`.
@@ -103,6 +109,10 @@ impl NodeOptions {
         if let Some(level) = self.feature_level.filter(|level| *level > level::SUPPORTED) {
             return Err(out_of_range("feature_level", level, format!("0 to {}", level::SUPPORTED)));
         }
+        if self.auto_partitions && self.founding.partitions.is_none() && !self.bootstraps_auto() {
+            let cause = "partitions=auto needs feature level 13; omit feature_level or partitions";
+            return Err(Error::new(Kind::InvalidArgument, cause));
+        }
         for (name, interval) in
             [("scrub_interval", self.scrub.interval), ("backup_interval", self.backup.interval)]
         {
@@ -146,6 +156,19 @@ impl NodeOptions {
             _ => return Ok(()),
         };
         Err(Error::new(Kind::InvalidArgument, cause))
+    }
+
+    /// Whether a cluster that this node creates has `partitions="auto"`.
+    pub(crate) fn bootstraps_auto(&self) -> bool {
+        (self.auto_partitions || self.ephemeral)
+            && self.founding.partitions.is_none()
+            && self.feature_level.is_none_or(|level| level >= level::AUTO_PLACEMENT)
+    }
+
+    /// The configuration of a cluster that this node creates.
+    pub(crate) fn new_cluster(&self) -> Result<ClusterConfig> {
+        let config = self.founding.found(self.data_dir.is_some())?;
+        Ok(if self.bootstraps_auto() { ClusterConfig { partitions: 1, ..config } } else { config })
     }
 
     /// `drain_timeout`, or its default.

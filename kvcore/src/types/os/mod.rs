@@ -3,7 +3,7 @@
 //! - `files` creates private files, replaces files atomically, and detects a directory that was moved.
 //! - `inheritance` keeps locks and sockets out of forked children.
 //! - `platform` holds the calls that differ between operating systems.
-//! - `resources` reads the limits on memory and file descriptors.
+//! - `resources` reads the limits on memory and file descriptors, and CPU times.
 //! - `warning` writes warnings to the log or to stderr.
 //!
 //! All calls may block, and none changes a setting of the host process.
@@ -16,6 +16,8 @@ mod warning;
 
 pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_file};
 pub(crate) use inheritance::{LockFile, NotInherited};
-pub(crate) use platform::{allocate, boot_id, boot_time, host_name, process_name};
-pub(crate) use resources::{cgroup_memory, descriptor_limit, reserved_descriptors};
+pub(crate) use platform::{allocate, boot_id, boot_time, host_name, process_name, thread_id};
+pub(crate) use resources::{
+    cgroup_memory, descriptor_limit, idle_time, reserved_descriptors, runnable_time,
+};
 pub(crate) use warning::{warn_of_data_at_risk, warn_of_usage};

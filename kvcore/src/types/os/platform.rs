@@ -21,6 +21,10 @@ mod calls {
         Some(id)
     }
 
+    pub(super) fn thread_id() -> Option<i32> {
+        Some(nix::unistd::gettid().as_raw())
+    }
+
     pub(super) fn allocate(file: &std::fs::File, size: u64) -> rustix::io::Result<()> {
         rustix::io::retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, size))
     }
@@ -34,6 +38,10 @@ mod calls {
     pub(super) const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
     pub(super) fn boot_id() -> Option<Vec<u8>> {
+        None
+    }
+
+    pub(super) fn thread_id() -> Option<i32> {
         None
     }
 
@@ -52,6 +60,11 @@ pub(crate) fn boot_time() -> Duration {
 /// Identifies the origin of [`boot_time`], where the system tells it.
 pub(crate) fn boot_id() -> Option<u64> {
     calls::boot_id().map(|id| xxhash_rust::xxh3::xxh3_64(&id))
+}
+
+/// The number of the calling thread in `/proc`.
+pub(crate) fn thread_id() -> Option<i32> {
+    calls::thread_id()
 }
 
 /// The name of this machine.

@@ -1,8 +1,9 @@
-//! The process's limits on memory and file descriptors. They are only read: the host process owns them.
+//! The process's limits on memory and file descriptors, which the host process owns, and CPU times.
 
 use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 /// The soft limit on open files.
 pub(crate) fn descriptor_limit() -> u32 {
@@ -22,6 +23,20 @@ pub(crate) fn cgroup_memory() -> Option<u64> {
     *LIMIT.get_or_init(|| {
         lowest_limit(&fs::read_to_string("/proc/self/cgroup").ok()?, Path::new("/sys/fs/cgroup"))
     })
+}
+
+/// The idle time of all cores of the machine since boot, where the system tells it.
+pub(crate) fn idle_time() -> Option<Duration> {
+    let seconds =
+        fs::read_to_string("/proc/uptime").ok()?.split_whitespace().nth(1)?.parse().ok()?;
+    // Some sandboxes always report 0.
+    Duration::try_from_secs_f64(seconds).ok().filter(|idle| !idle.is_zero())
+}
+
+/// How long a thread of this process has run or waited for a core, where the system tells it.
+pub(crate) fn runnable_time(thread: i32) -> Option<Duration> {
+    let text = fs::read_to_string(format!("/proc/self/task/{thread}/schedstat")).ok()?;
+    text.split_whitespace().take(2).map(|nanos| nanos.parse().ok().map(Duration::from_nanos)).sum()
 }
 
 fn lowest_limit(cgroups: &str, mount: &Path) -> Option<u64> {

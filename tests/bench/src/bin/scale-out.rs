@@ -1,4 +1,4 @@
-//! Grows a default cluster, and measures how a fixed load spreads over the nodes' processors.
+//! Grows a cluster, and measures how a fixed load spreads over the nodes' processors.
 //!
 //! All nodes share one machine, so throughput cannot grow here. The busiest node's share shows whether it could.
 
@@ -11,14 +11,20 @@ use std::time::Duration;
 use bench::{Calls, Verdict, memory, processor};
 use clap::Parser;
 use cluster::{Cluster, Stage, eventually, patient};
+use kvcore::api::Retune;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Measures processor time per node and per operation as a cluster grows.
 #[derive(Parser)]
 struct CommandLine {
-    /// Cluster sizes, ascending
-    #[arg(long, value_delimiter = ',', default_value = "3,6,12")]
+    /// Cluster sizes, ascending; above 3 with --auto
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "3,6,12",
+        default_value_if("auto", "true", "6,12")
+    )]
     nodes: Vec<usize>,
     /// Calls per second, half puts and half gets
     #[arg(long, default_value_t = 2000)]
@@ -26,12 +32,17 @@ struct CommandLine {
     /// Seconds of load at each size
     #[arg(long, default_value_t = 20)]
     seconds: u64,
+    /// Start with `--partitions auto`
+    #[arg(long)]
+    auto: bool,
 }
 
 fn main() -> ExitCode {
     let line = CommandLine::parse();
     let (stage, mut verdict) = (Stage::new(), Verdict::default());
-    let mut cluster = Cluster::of(&stage, 1, &[]);
+    let mut cluster = Cluster::of(&stage, 1, line.auto.then_some("--partitions=auto").as_slice());
+    // This also shortens the time until a new node counts for an `auto` cluster.
+    cluster.tune(Retune { dead_node_timeout_ms: Some(30_000), ..Retune::default() });
     for nodes in line.nodes {
         while cluster.seats.len() < nodes {
             cluster.add(stage.seat(&format!("node-{}", cluster.seats.len())), &[]);

@@ -33,6 +33,7 @@ mod identity;
 mod import;
 mod job_effects;
 mod kill;
+mod leader_location;
 mod linearizability;
 mod lock_command;
 mod lock_outage;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use cluster::{
     Application, Cluster, Mix, MixPlan, Stage, distkv, eventually, partition_keys, patient,
 };
-use kvcore::api::CallOptions;
+use kvcore::api::{CallOptions, Rescale};
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -127,4 +127,26 @@ fn commands_preview_hold_and_show_splits() {
     assert_eq!(json("status --json")["partitions"], 4);
     assert_eq!(json("tune --json --split-size=2GiB")["split_size"], 2u64 << 30);
     assert_eq!(run("get key").ok(), "value\n");
+}
+
+#[test]
+fn a_rescale_does_not_wait_for_a_silent_member() {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 3, &["--partitions=auto"]);
+    cluster.wait_even(TIMEOUT);
+    let client = patient(&cluster.seats[0].address);
+    cluster.seats[2].pause();
+    let mut unchanged = Rescale::default();
+    unchanged.replication_factor = Some(3);
+    // Shorter than a dial. Dials fail at once during their backoff, so the calls must succeed for longer than that.
+    let options =
+        || CallOptions { timeout: Some(Duration::from_millis(900)), ..CallOptions::default() };
+    eventually(TIMEOUT, "calls to succeed for 4 s", || {
+        let begun = Instant::now();
+        while begun.elapsed() < Duration::from_secs(4) {
+            client.rescale(unchanged, options()).wait()?;
+            thread::sleep(Duration::from_millis(50));
+        }
+        Ok::<_, kvcore::api::Error>(())
+    });
 }

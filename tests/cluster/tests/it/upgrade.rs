@@ -123,17 +123,17 @@ fn finalizing_needs_every_member_and_locks_every_directory() {
             .seats
             .iter()
             .map(|seat| std::fs::read_to_string(seat.data_dir.join("identity.json")).unwrap());
-        identities.filter(|text| text.contains("\"format\": 13")).count()
+        identities.filter(|text| text.contains("\"format\": 14")).count()
     };
     assert!(upgrade("status").ok().starts_with("feature level 0"));
     cluster.seats[2].kill();
     assert_eq!((upgrade("finalize").code, locked(&cluster)), (Some(1), 0));
     cluster.seats[2].start();
-    eventually(TIMEOUT, "level 12", || {
+    eventually(TIMEOUT, "level 13", || {
         let finalized = upgrade("finalize");
         upgrade("status")
             .stdout
-            .starts_with("feature level 12")
+            .starts_with("feature level 13")
             .then_some(())
             .ok_or(finalized.stderr)
     });

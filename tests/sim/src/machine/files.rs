@@ -16,8 +16,8 @@ use super::{HostId, Machine, with};
 
 const ROOT: &str = "/sim/";
 const BOOT_ID: &CStr = c"/proc/sys/kernel/random/boot_id";
-/// Simulated hosts have none. The real file would make a run depend on the machine.
-const TIME_NAMESPACE: &CStr = c"/proc/self/timens_offsets";
+/// Simulated hosts lack the paths that end like this. The real files would make a run depend on the machine.
+const MISSING: [&[u8]; 3] = [b"/proc/self/timens_offsets", b"/proc/uptime", b"/schedstat"];
 
 /// Which descriptors are the machine's, a bit each, so that no other one has to be looked up.
 static OURS: [AtomicU64; 1024] = [const { AtomicU64::new(0) }; 1024];
@@ -129,7 +129,9 @@ pub(super) unsafe extern "C" fn open64(name: *const c_char, flags: c_int, mode: 
     if is_inside() && !name.is_null() {
         match unsafe { CStr::from_ptr(name) } {
             name if name == BOOT_ID => return open_boot_id(),
-            name if name == TIME_NAMESPACE => return fail(ENOENT),
+            name if MISSING.iter().any(|end| name.to_bytes().ends_with(end)) => {
+                return fail(ENOENT);
+            }
             _ => {}
         }
     }

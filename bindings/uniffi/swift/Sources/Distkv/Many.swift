@@ -90,6 +90,7 @@ extension Client {
 
     /// The same, where `byPartition` makes only the changes to one current partition atomic. Otherwise those to one root
     /// partition (one that the cluster was created with) are, which costs a transaction once it has split.
+    /// With `partitions=auto`, only a current partition is ever atomic.
     @discardableResult
     public func batch(
         _ changes: some Sequence<Change>, byPartition: Bool, timeout: Duration? = nil

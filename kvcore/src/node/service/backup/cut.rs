@@ -91,6 +91,7 @@ pub(super) async fn take(
         created_ms,
         settings: state.current_config(),
         auto_split: state.scaling().auto_split,
+        auto_partitions: state.scale.auto_partitions,
         revision,
         salvaged: false,
         tls: service.options.tls.is_enabled() && !service.options.allow_plaintext,

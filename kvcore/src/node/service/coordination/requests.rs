@@ -185,8 +185,9 @@ pub(super) fn journal_bytes(cluster: &ClusterView, options: &NodeOptions) -> u64
         Some(_) => JOURNAL_BYTES,
         None => JOURNAL_BYTES.min(options.storage.memory_limit / MEMORY_SHARE),
     };
-    let partitions = cluster.state().layout().map_or(1, |layout| layout.count());
-    (total / u64::from(partitions)).clamp(LEAST_JOURNAL, LARGEST_JOURNAL)
+    let layout = &cluster.state().table.layout;
+    let largest = if layout.auto { JOURNAL_BYTES } else { LARGEST_JOURNAL };
+    (total / u64::from(layout.count().max(1))).clamp(LEAST_JOURNAL, largest)
 }
 
 async fn subscribe(

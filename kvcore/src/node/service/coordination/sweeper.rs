@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::time::MissedTickBehavior;
 
 use super::leases;
 use super::requests::journal_bytes;
@@ -38,12 +37,14 @@ enum Job {
 /// Runs until it is dropped.
 pub(crate) async fn run(service: &KvService) {
     let (mut jobs, mut running) = (FuturesUnordered::new(), BTreeSet::new());
-    let mut ticks = tokio::time::interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut pause = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
     loop {
         tokio::select! {
             biased;
-            _ = ticks.tick() => {}
+            () = &mut pause => {
+                let timed = service.host.replicas().iter().any(|replica| replica.has_deadlines());
+                pause.set(if timed { tokio::time::sleep(PERIOD) } else { service.host.pause(PERIOD) });
+            }
             Some(done) = jobs.next() => {
                 running.remove(&done);
                 continue;
@@ -56,15 +57,15 @@ pub(crate) async fn run(service: &KvService) {
         let history = journal_bytes(&service.cluster, &service.options);
         for replica in service.host.replicas().iter() {
             let partition = replica.partition();
-            for job in due(replica, history) {
-                let busy = || {
-                    running
-                        .range((partition, Job::Keys)..=(partition, Job::Lease(LeaseId(u64::MAX))))
-                        .count()
-                };
-                if (!matches!(job, Job::Lease(_)) || busy() < 2 * LEASES)
+            let leases = LEASES << service.cluster.state().table.layout.limit_doublings(partition);
+            let mut busy = running
+                .range((partition, Job::Keys)..=(partition, Job::Lease(LeaseId(u64::MAX))))
+                .count();
+            for job in due(replica, leases, history) {
+                if (!matches!(job, Job::Lease(_)) || busy < 2 * leases)
                     && running.insert((partition, job))
                 {
+                    busy += 1;
                     jobs.push(work(service, replica.clone(), job, TIMEOUT));
                 }
             }
@@ -72,9 +73,9 @@ pub(crate) async fn run(service: &KvService) {
     }
 }
 
-fn due(replica: &Replica, history: u64) -> Vec<Job> {
+fn due(replica: &Replica, leases: usize, history: u64) -> Vec<Job> {
     // First, because it also notes when a term has begun.
-    let leases = replica.overdue_leases(LEASES, true).into_iter().map(Job::Lease);
+    let leases = replica.overdue_leases(leases, true).into_iter().map(Job::Lease);
     let (subscriptions, polls, _) = replica.watch_counts();
     if subscriptions == 0 && !replica.has_deadlines() {
         return Vec::new();

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::time::MissedTickBehavior;
 
 use super::participant;
 use crate::node::context::KvService;
@@ -29,12 +28,14 @@ const RELEASES: usize = 256;
 pub(crate) async fn run(service: &KvService) {
     let mut sending = FuturesUnordered::new();
     let mut releasing = FuturesUnordered::new();
-    let mut sweeps = tokio::time::interval(SWEEP);
-    sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut pause = std::pin::pin!(tokio::time::sleep(Duration::ZERO));
     loop {
         tokio::select! {
             biased;
-            _ = sweeps.tick() => sweep(&service.host, &service.outbox),
+            () = &mut pause => {
+                pause.set(service.host.pause(SWEEP));
+                sweep(&service.host, &service.outbox);
+            }
             Some(partition) = sending.next() => service.outbox.sent(partition),
             Some(_) = releasing.next() => {}
             () = service.outbox.due.notified() => {}

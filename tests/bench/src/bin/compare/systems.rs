@@ -18,6 +18,8 @@ use crate::usage::{wait_idle, wait_settled};
 use crate::workload::{System, Workload};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a cluster gets to notice a distant node.
+const LEADER_PLACEMENT: Duration = Duration::from_secs(15);
 
 /// A running cluster that holds a workload's keys.
 pub struct Deployment<'a> {
@@ -80,17 +82,20 @@ impl<'a> Deployment<'a> {
                 data.near = (0..data.keys).filter(|nth| is_near(&client, &data, *nth)).collect();
                 Servers::Distkv(cluster, Some(node))
             }
-            System::Distkv | System::Grpc => {
+            System::Distkv | System::Auto | System::Grpc => {
                 let seats = (0..3).map(|nth| stage.seat(&format!("node-{nth}")));
                 let seats = seats.map(|seat| network.iter().fold(seat, Seat::on_network));
-                let cluster = Cluster::found(seats.collect(), &[]);
+                let auto = (system == System::Auto).then_some("--partitions=auto");
+                let cluster = Cluster::found(seats.collect(), auto.as_slice());
                 cluster.wait_even(TIMEOUT);
                 if let Some((network, delay)) = distant {
+                    // The first node, because it leads with any number of partitions.
                     network.delay_process(
-                        cluster.seats[2].pid(),
-                        cluster.seats[2].listens(),
+                        cluster.seats[0].pid(),
+                        cluster.seats[0].listens(),
                         delay,
                     );
+                    thread::sleep(LEADER_PLACEMENT);
                 }
                 let client = patient(&cluster.endpoints());
                 if workload.grouped {

@@ -10,6 +10,8 @@ use crate::work::{Mix, Work};
 pub enum System {
     /// distkv, through a thin client
     Distkv,
+    /// The same with `--partitions auto`
+    Auto,
     /// distkv, through a client over one of the nodes, which is in the same process
     Embedded,
     /// distkv, in plain gRPC calls
@@ -22,6 +24,7 @@ impl System {
     pub fn name(self) -> &'static str {
         match self {
             System::Distkv => "distkv",
+            System::Auto => "auto",
             System::Embedded => "embedded",
             System::Grpc => "grpc",
             System::Etcd => "etcd",
@@ -92,6 +95,6 @@ impl Workload {
 
     /// Whether it is for a system.
     pub fn is_for(&self, system: System) -> bool {
-        self.systems.contains(&system)
+        self.systems.contains(&if system == System::Auto { System::Distkv } else { system })
     }
 }

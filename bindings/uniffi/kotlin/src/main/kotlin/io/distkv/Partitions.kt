@@ -136,6 +136,7 @@ public sealed class Partitions : Backups() {
     /**
      * [Client.batch], where [byPartition] makes only the changes to one current partition atomic. Otherwise those to one
      * root partition (one that the cluster was created with) are, which costs a transaction once it has split.
+     * With `partitions=auto`, only a current partition is ever atomic.
      */
     public suspend fun batch(changes: Iterable<Change>, byPartition: Boolean, timeout: Duration? = null): List<Changed> =
         all(sendBatch(changes, byPartition, timeout)) { it.orThrow() }

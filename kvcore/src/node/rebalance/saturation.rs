@@ -1,0 +1,135 @@
+//! Finds the partitions of an `auto` cluster that a split would give more CPU.
+//!
+//! A split cannot be undone and makes every call more expensive, so it needs both a saturated leader and an idle core.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::leader_location::Avoided;
+use super::skew::LEAST_RATE;
+use super::split_policy::has_most_of_parent;
+use crate::metadata::State;
+use crate::node::context::Vitals;
+use crate::node::health::report::Size;
+use crate::types::{NodeId, PartitionId, limits};
+
+/// A node is saturated if its worker threads are busy for this many percent of the time.
+const SATURATED: u32 = 85;
+/// So is a partition that applies entries, which it does on one thread, for this many. Replication takes much of the rest.
+const APPLY_SATURATED: u32 = 50;
+/// A node can take more work up to this many.
+const UNSATURATED: u32 = 60;
+/// How long saturation must last.
+const SUSTAINED: Duration = Duration::from_secs(30);
+
+/// Since when partitions have been saturated.
+#[derive(Default)]
+pub(super) struct Saturation(BTreeMap<PartitionId, Instant>);
+
+impl Saturation {
+    /// Records the current load, and returns the partitions to split.
+    pub(super) fn update(
+        &mut self,
+        state: &State,
+        sizes: &BTreeMap<PartitionId, Size>,
+        vitals: &BTreeMap<NodeId, Vitals>,
+        avoided: &Avoided,
+    ) -> Vec<PartitionId> {
+        let layout = &state.table.layout;
+        let settled = state.moves.is_empty() && state.scale.splits.is_empty();
+        let enabled = layout.auto && state.scaling().auto_split && settled;
+        // A node has no more worker threads than a default cluster has partitions.
+        let wide = layout
+            .leaves()
+            .filter(|id| enabled && layout.divisor(*id) < limits::DEFAULT_PARTITIONS);
+        let saturated = wide.filter(|id| {
+            !state.scale.requested.contains(id) && would_gain(state, *id, sizes, vitals, avoided)
+        });
+        self.0 = saturated
+            .map(|id| (id, self.0.get(&id).copied().unwrap_or_else(Instant::now)))
+            .collect();
+        self.0.iter().filter(|(_, since)| since.elapsed() >= SUSTAINED).map(|(id, _)| *id).collect()
+    }
+}
+
+fn would_gain(
+    state: &State,
+    partition: PartitionId,
+    sizes: &BTreeMap<PartitionId, Size>,
+    vitals: &BTreeMap<NodeId, Vitals>,
+    avoided: &Avoided,
+) -> bool {
+    let Some(size) = sizes.get(&partition) else { return false };
+    let all: u64 = sizes.values().filter(|it| it.leader == size.leader).map(|it| it.requests).sum();
+    let cpu = |node| vitals.get(&node).map(|it| it.cpu);
+    let has_capacity =
+        |node| cpu(node).is_some_and(|it| it.idle_core && it.busy_percent <= UNSATURATED);
+    let on_another_node = cpu(size.leader).is_some_and(|it| it.busy_percent >= SATURATED)
+        && 3 * size.requests > all
+        && (state.destined(partition).iter())
+            .any(|it| has_capacity(it.node) && !avoided.contains(&(partition, it.node)));
+    // The mean of the workers is below the time of one task only if there are several.
+    let on_another_core = size.apply_percent >= APPLY_SATURATED
+        && has_capacity(size.leader)
+        && cpu(size.leader).is_some_and(|it| it.busy_percent < size.apply_percent);
+    (on_another_node || on_another_core)
+        && size.requests >= LEAST_RATE
+        && !has_most_of_parent(&state.table.layout, sizes, partition, |it| it.requests)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::rebalance::split_policy::tests::auto_cluster;
+    use crate::rpc::message::CpuLoad;
+
+    /// The splits if node 1 leads partitions with these request rates, and the nodes are this busy.
+    async fn splits(
+        state: &State,
+        rates: &[u64],
+        apply_percent: u32,
+        busy: [u32; 3],
+        idle_core: bool,
+    ) -> usize {
+        let size =
+            |&requests| Size { requests, apply_percent, leader: NodeId(1), ..Size::default() };
+        let sizes = state.table.layout.leaves().zip(rates.iter().map(size)).collect();
+        let reports = busy.map(|busy_percent| Vitals {
+            cpu: CpuLoad { busy_percent, idle_core },
+            ..Vitals::default()
+        });
+        let (vitals, mut saturation) =
+            ((1..).map(NodeId).zip(reports).collect(), Saturation::default());
+        assert_eq!(saturation.update(state, &sizes, &vitals, &Avoided::new()), []);
+        tokio::time::advance(SUSTAINED).await;
+        saturation.update(state, &sizes, &vitals, &Avoided::new()).len()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_split_needs_a_saturated_leader_and_somewhere_to_run() {
+        for (apply, busy, idle_core, expected, case) in [
+            (5, [95, 20, 20], true, 1, "idle followers"),
+            (5, [95, 20, 20], false, 0, "the nodes share busy cores"),
+            (40, [95, 80, 80], true, 0, "all are busy"),
+            (5, [50, 10, 10], true, 0, "the leader has capacity"),
+            (80, [25, 15, 15], true, 1, "apply takes one of many cores"),
+            (52, [58, 55, 55], true, 0, "there is one worker"),
+        ] {
+            assert_eq!(
+                splits(&auto_cluster(3), &[9000], apply, busy, idle_core).await,
+                expected,
+                "{case}"
+            );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hot_key_causes_only_one_split() {
+        let mut state = auto_cluster(3);
+        state.assume_split(PartitionId(0));
+        assert_eq!(splits(&state, &[9000, 300], 5, [95, 20, 20], true).await, 0);
+        assert_eq!(splits(&state, &[5000, 4000], 5, [95, 20, 20], true).await, 2);
+    }
+}

@@ -1,0 +1,58 @@
+//! Checks that an `auto` cluster splits when its leader is saturated while other nodes and cores are idle.
+//!
+//! The leader shares one core with a busy thread of a higher priority, which stands for its host program.
+
+#![allow(clippy::unwrap_used, clippy::print_stdout)]
+
+use std::collections::VecDeque;
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+
+use bench::Verdict;
+use cluster::{Cluster, Stage, patient};
+use kvcore::api::{Bytes, CallOptions};
+
+const KEYS: usize = 1000;
+const IN_FLIGHT: usize = 2048;
+const TURN: Duration = Duration::from_secs(10);
+const TURNS: u32 = 7;
+
+fn run(script: &str) {
+    assert!(Command::new("sh").args(["-c", script]).output().unwrap().status.success(), "{script}");
+}
+
+fn main() -> ExitCode {
+    let (stage, mut verdict) = (Stage::new(), Verdict::default());
+    let cluster = Cluster::of(&stage, 3, &["--partitions=auto"]);
+    cluster.wait_even(Duration::from_secs(60));
+    let (client, options) = (patient(&cluster.endpoints()), CallOptions::default);
+    let keys = Vec::from_iter((0..KEYS).map(|nth| Bytes::from(format!("app/{nth}"))));
+    let pairs = keys.iter().map(|key| (key.clone(), vec![7; 256].into()));
+    client.put_many(pairs.collect(), options()).wait().unwrap();
+
+    let leader = cluster.seats.first().unwrap().pid();
+    run(&format!("taskset -a -p -c 0 {leader} && renice 10 -p $(ls /proc/{leader}/task)"));
+    std::thread::spawn(|| {
+        let thread = std::fs::read_link("/proc/thread-self").unwrap();
+        run(&format!("taskset -p -c 0 {}", thread.file_name().unwrap().display()));
+        loop {
+            std::hint::spin_loop();
+        }
+    });
+
+    let mut calls = VecDeque::new();
+    for turn in 1..=TURNS {
+        let (begun, mut count) = (Instant::now(), 0);
+        for key in keys.iter().cycle().take_while(|_| begun.elapsed() < TURN) {
+            calls.push_back(client.get(key.clone(), options()));
+            if calls.len() >= IN_FLIGHT {
+                calls.pop_front().unwrap().wait().unwrap().unwrap();
+                count += 1;
+            }
+        }
+        let partitions = cluster.scaling().partitions.len();
+        println!("{:?}: {} gets/s, partitions: {partitions}", turn * TURN, count / TURN.as_secs());
+    }
+    verdict.at_least("partitions", cluster.scaling().partitions.len() as f64, 2.0);
+    verdict.code()
+}
