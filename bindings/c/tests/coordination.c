@@ -111,7 +111,12 @@ static void a_lock_passes_to_a_waiter_that_was_not_cancelled(void)
     distkv_lock_free(first);
     CHECK(exists("_locks/queue"));
     distkv_lock_free(second);
-    CHECK(!exists("_locks/queue"));
+
+    /* Freeing releases at once. On another lock, because the cancelled request may still take that one briefly. */
+    OK(distkv_client_lock(client, T("freed"), LONG_MS, 0, &second));
+    CHECK(exists("_locks/freed"));
+    distkv_lock_free(second);
+    CHECK(!exists("_locks/freed"));
 
     /* A lock that is never taken from its future is released. */
     OK(finish(distkv_client_lock_async(client, T("queue"), LONG_MS, 0)));
