@@ -12,10 +12,10 @@
 //! With one name for many nodes, DNS may show each of them a different part. A node then also needs all that it has found
 //! to have found the same. Two such sets overlap if `bootstrap_expect` exceeds half of the nodes.
 //!
-//! Nobody sees the flag of a node that `join` does not list. So the same applies if a node has found more than it expects,
-//! itself included: an unlisted node then waits for the listed ones.
+//! `join` may differ between nodes, and nobody sees the flag of a node that it does not list. So the nodes that a node has
+//! found must list no others, and each must lead back to it. Two such sets are equal or disjoint.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use itertools::Itertools;
@@ -60,7 +60,7 @@ impl Seeker<'_> {
     /// `Unavailable` if nobody to join answered in time; what the cluster refused the node with.
     pub(crate) async fn find(&self, deadline: Instant) -> Result<Place> {
         let config = self.config;
-        self.pool.set_discovered(hash(&self.nodes(&[])));
+        self.pool.set_discovered(&self.nodes(&[]), Vec::new());
         let former = config.former.as_ref().map(|(cluster, _)| *cluster);
         let mut cluster_seen = former.is_some();
         let mut flag = !cluster_seen && (config.join.is_empty() || config.bootstrap);
@@ -69,7 +69,7 @@ impl Seeker<'_> {
         loop {
             self.pool.set_bootstrapping(flag);
             let contacts = discovery.probe().await;
-            self.pool.set_discovered(hash(&self.nodes(&contacts)));
+            self.pool.set_discovered(&self.nodes(&contacts), unanswered(&contacts));
             let members: Vec<_> = contacts
                 .iter()
                 .filter_map(|it| Some((&it.address, it.probe.as_ref().ok()?.cluster?)))
@@ -159,31 +159,35 @@ impl Seeker<'_> {
         }
         if let Some(cause) = errors().next() {
             let Some(expected) = config.bootstrap_expect else { return Err(cause.again()) };
-            let missing = contacts.iter().filter(|it| it.probe.is_err());
-            let missing: Vec<_> = missing.map(|it| it.address.as_str()).dedup().collect();
             return Err(Error::new(
                 cause.kind(),
                 "bootstrap needs every node in join; start the missing ones",
             )
             .with("bootstrap_expect", expected)
-            .with("missing", missing.join(","))
+            .with("missing", unanswered(contacts).join(","))
             .because(cause.again()));
         }
+        let mut awaited = answers(contacts).flat_map(|it| &it.unanswered);
+        if config.bootstrap_expect.is_some()
+            && let Some(unlisted) = awaited.find(|address| !config.join.contains(address))
+        {
+            let message = "another node's join has an address that does not answer; start that node, and list every node in each join";
+            return Err(Error::new(Kind::Unavailable, message).with("missing", unlisted));
+        }
         let nodes = self.nodes(contacts);
-        // An older version reports 0.
-        let same = |other: &Probed| [0, hash(&nodes)].contains(&other.discovered);
-        let joins_only_this =
-            |other: &Probed| other.discovered == hash(&[other.node, self.node].into());
-        let surplus = config.bootstrap_expect.is_some_and(|expected| nodes.len() > expected.into());
-        let agreed = match contacts.iter().any(|it| it.shares_name) {
-            true => answers(contacts).all(same),
-            false => {
-                !surplus || answers(contacts).all(|other| same(other) || joins_only_this(other))
-            }
+        // An older version reports nothing.
+        let found =
+            BTreeMap::from_iter(answers(contacts).filter(|it| it.node != self.node).map(|it| {
+                (it.node, if it.discovered.is_empty() { &nodes } else { &it.discovered })
+            }));
+        let shared_name = contacts.iter().any(|it| it.shares_name);
+        let agreed = match shared_name {
+            true => found.values().all(|theirs| **theirs == nodes),
+            false => found.values().all(|it| it.is_subset(&nodes)) && all_reach(self.node, &found),
         };
         match config.bootstrap_expect {
             Some(expected) if nodes.len() >= expected.into() && agreed => Ok(()),
-            Some(_) if surplus => Err(Error::new(
+            Some(expected) if nodes.len() >= expected.into() && !shared_name => Err(Error::new(
                 Kind::Unavailable,
                 "the nodes in join have not found the same nodes as this one; list every node in each join",
             )),
@@ -277,9 +281,18 @@ fn answers(contacts: &[Contact]) -> impl Iterator<Item = &Probed> {
     contacts.iter().filter_map(|contact| contact.probe.as_ref().ok())
 }
 
-/// Ids are random, so their sum identifies a set.
-fn hash(nodes: &BTreeSet<NodeId>) -> u64 {
-    nodes.iter().fold(0, |sum, node| sum.wrapping_add(node.0))
+fn unanswered(contacts: &[Contact]) -> Vec<String> {
+    contacts.iter().filter(|it| it.probe.is_err()).map(|it| it.address.clone()).dedup().collect()
+}
+
+/// Whether each node has found `target`, directly or through others.
+fn all_reach(target: NodeId, found: &BTreeMap<NodeId, &BTreeSet<NodeId>>) -> bool {
+    let (mut remaining, mut reached) = (found.clone(), vec![target]);
+    while let Some(next) = reached.pop() {
+        let direct = remaining.extract_if(.., |_, theirs| theirs.contains(&next));
+        reached.extend(direct.map(|(node, _)| node));
+    }
+    remaining.is_empty()
 }
 
 /// Whether asking again would bring the same answer.

@@ -3,6 +3,8 @@
 //! A link is refused if the protocol versions or cluster ids differ, or if two nodes' wall clocks
 //! are too far apart.
 
+use std::collections::BTreeSet;
+
 use futures::{Sink, SinkExt, Stream, StreamExt};
 
 use super::send_queue::Parcels;
@@ -40,8 +42,10 @@ pub struct Probed {
     pub cluster: Option<ClusterId>,
     /// Whether it intends to create a cluster.
     pub bootstrapping: bool,
-    /// A hash of the ids of the nodes that it has found while it has no cluster.
-    pub discovered: u64,
+    /// While it has no cluster, the nodes that it has found, and itself.
+    pub discovered: BTreeSet<NodeId>,
+    /// While it has no cluster, its join addresses that do not answer.
+    pub unanswered: Vec<String>,
 }
 
 impl Identity {

@@ -12,7 +12,7 @@ mod probe;
 pub(super) mod slots;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -63,7 +63,8 @@ pub(super) struct Inner {
     identity: Mutex<Identity>,
     incarnations: Incarnations,
     bootstrapping: AtomicBool,
-    discovered: AtomicU64,
+    /// The nodes that a search for a cluster has found, and the addresses that did not answer.
+    discovered: Mutex<(Vec<u64>, Vec<String>)>,
     /// When a failed handshake was last logged.
     warned: Mutex<Option<Duration>>,
     handler: Mutex<Option<Arc<dyn Handler>>>,
@@ -109,7 +110,7 @@ impl Pool {
     ) -> Pool {
         let pool = Pool(Arc::new_cyclic(|this| Inner {
             this: Weak::clone(this),
-            discovered: AtomicU64::new(identity.node.map_or(0, |node| node.0)),
+            discovered: Mutex::new((Vec::from_iter(identity.node.map(|node| node.0)), Vec::new())),
             identity: Mutex::new(identity),
             incarnations: Incarnations::default(),
             bootstrapping: AtomicBool::new(false),
@@ -361,7 +362,9 @@ impl Inner {
         if hello.node == 0 {
             hello.process = os::process_name();
         }
-        hello.discovered = self.discovered.load(Ordering::SeqCst);
+        if hello.cluster.is_empty() {
+            (hello.discovered, hello.unanswered) = self.discovered.lock().clone();
+        }
         hello.bootstrapping = self.bootstrapping.load(Ordering::SeqCst);
         frame::Body::Hello(hello)
     }

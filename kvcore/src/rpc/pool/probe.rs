@@ -17,9 +17,9 @@ impl Pool {
         self.0.bootstrapping.store(bootstrapping, Ordering::SeqCst);
     }
 
-    /// Sets what probes learn as [`Probed::discovered`].
-    pub(crate) fn set_discovered(&self, hash: u64) {
-        self.0.discovered.store(hash, Ordering::SeqCst);
+    /// Sets what probes learn as [`Probed::discovered`] and [`Probed::unanswered`].
+    pub(crate) fn set_discovered(&self, nodes: &BTreeSet<NodeId>, unanswered: Vec<String>) {
+        *self.0.discovered.lock() = (nodes.iter().map(|node| node.0).collect(), unanswered);
     }
 
     /// Looks up the host of a `host:port`.
@@ -73,7 +73,8 @@ impl Pool {
                 address: theirs.address.clone(),
                 node,
                 bootstrapping,
-                discovered: theirs.discovered,
+                discovered: theirs.discovered.iter().copied().map(NodeId).collect(),
+                unanswered: theirs.unanswered.clone(),
                 cluster: Identity::default().admit(theirs, 0)?.cluster,
             })
         };

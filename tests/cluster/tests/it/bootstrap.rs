@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::{Cluster, Stage, distkv, eventually};
+use cluster::{Cluster, Seat, Stage, distkv, eventually};
 
 fn unstarted(stage: &Stage, flags: &[&str]) -> Cluster {
     let mut cluster =
@@ -81,9 +81,40 @@ fn a_node_that_nobody_lists_creates_no_cluster() {
     for seat in &mut listed.seats {
         seat.begin();
     }
-    let flags = ["--join", &listed.endpoints(), "--bootstrap-expect=3", "--start-timeout=2"];
+    for expected in ["--bootstrap-expect=3", "--bootstrap-expect=4"] {
+        let flags = ["--join", &listed.endpoints(), expected, "--start-timeout=2"];
+        assert_waits_for_the_others(&mut stage.seat("unlisted").with(&flags));
+    }
+}
+
+#[test]
+fn a_node_that_lists_only_some_creates_no_cluster() {
+    let stage = Stage::new();
+    let mut cluster = unstarted(&stage, &[]);
+    let first = cluster.seats[0].address.clone();
+    cluster.seats[2].set(&["--join", &first, "--bootstrap-expect=2", "--start-timeout=2"]);
+    // The node that it does not list is down, and then up.
+    for nth in 0..2 {
+        cluster.seats[nth].begin();
+        assert_waits_for_the_others(&mut cluster.seats[2]);
+    }
+}
+
+#[test]
+fn nodes_that_join_through_each_other_make_one_cluster() {
+    let stage = Stage::new();
+    let mut cluster = unstarted(&stage, &["--bootstrap-expect=2"]);
+    for nth in 1..3 {
+        let previous = cluster.seats[nth - 1].address.clone();
+        cluster.seats[nth].set(&["--join", &previous, "--bootstrap-expect=2"]);
+    }
+    cluster.start_all();
+    assert_one(&cluster);
+}
+
+fn assert_waits_for_the_others(seat: &mut Seat) {
     eventually(Duration::from_secs(30), "the listed nodes to answer", || {
-        let exit = stage.seat("unlisted").with(&flags).refuse();
+        let exit = seat.refuse();
         exit.error().contains("list every node").then_some(()).ok_or(exit.error().to_owned())
     });
 }
