@@ -22,6 +22,13 @@ def test_a_plain_open_resumes_the_member_and_refuses_a_copy(service):
         distkv.open(copy)
 
 
+def test_a_plain_open_keeps_the_leader_zone(service):
+    for node in service.three(leader_zone="elsewhere"):
+        node.close()
+    db, *_ = together(lambda n: service.enter_context(distkv.open(service.dir(n))), range(3))
+    until(lambda: any("elsewhere" in warning for warning in db.health_report().warnings))
+
+
 def test_a_command_gives_the_node_to_the_service(service):
     with distkv.connect(service.dir(0)) as command:
         service.enter_context(distkv.open(service.dir(0), shared=True, listen=service.address(0)))

@@ -224,6 +224,8 @@ enum Command {
     /// Remove a permanently failed node; its replicas are rebuilt on other nodes.
     Remove(commands::cluster::remove::Remove),
     /// Transfer the leadership of a partition to another of its replicas.
+    ///
+    /// The cluster undoes a transfer that leaves leaders unevenly spread, far from their quorum or outside --leader-zone.
     Transfer(commands::cluster::transfer::Transfer),
     /// Show or change the replication factor and the settings for splits, rebalancing and dead node detection.
     Tune(commands::cluster::tune::Tune),

@@ -114,8 +114,8 @@ impl Client {
         self.manage(manage::Action::Remove(message::Remove { node: node.0, force }), &options)
     }
 
-    /// Transfers a partition's leadership to another replica, as long as leaders stay balanced. Completes when
-    /// the request is committed; the transfer follows once the target has caught up.
+    /// Transfers a partition's leadership to another replica, as long as leaders stay balanced, and near their quorum or
+    /// in `leader_zone`. Completes when the request is committed; the transfer follows once the target has caught up.
     ///
     /// # Errors
     /// `NotFound` if there is no such partition or the node does not hold it; as [`leave`](Client::leave).

@@ -10,6 +10,7 @@ use itertools::Itertools;
 
 use crate::metadata::State;
 use crate::node::context::{NEAR, Vitals};
+use crate::placement::Assignment;
 use crate::types::{NodeId, PartitionId, level};
 
 /// Partitions, each with a node that should not lead it.
@@ -43,6 +44,17 @@ pub(super) fn avoided(state: &State, vitals: &BTreeMap<NodeId, Vitals>) -> Avoid
         );
     }
     avoided
+}
+
+/// The leader while moves are paused, since `goal` assumes that they are done.
+pub(super) fn without_moves(
+    placed: &Assignment,
+    goal: Option<NodeId>,
+    avoids: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
+    let holders = placed.replicas.iter().map(|replica| replica.node);
+    let mut candidates = goal.into_iter().chain(placed.preferred).chain(holders);
+    candidates.find(|node| placed.replica_on(*node).is_some() && !avoids(*node)).or(goal)
 }
 
 /// The zone that most nodes name, of those that name one.
@@ -127,6 +139,17 @@ mod tests {
         assert_eq!(settle(&mut state, &reports(1, 20, "")), [0, 4, 4]);
         assert_eq!(settle(&mut state, &reports(1, 5, "")), [0, 4, 4]);
         assert_eq!(settle(&mut state, &reports(1, 2, "")), [2, 3, 3]);
+    }
+
+    #[test]
+    fn the_leader_zone_applies_while_the_planned_leader_has_no_replica() {
+        let state = cluster();
+        let avoided = avoided(&state, &reports(1, 1, "2"));
+        for (partition, placed) in state.table.iter() {
+            let avoids = |node| avoided.contains(&(partition, node));
+            assert_eq!(without_moves(placed, Some(NodeId(4)), avoids), Some(NodeId(2)));
+            assert_eq!(without_moves(placed, Some(NodeId(3)), |_| false), Some(NodeId(3)));
+        }
     }
 
     #[test]

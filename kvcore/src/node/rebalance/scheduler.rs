@@ -251,11 +251,21 @@ impl Rebalancer {
             }
         }
         for ((partition, assignment), goal) in state.table.iter().zip(&proposal.goal.partitions) {
-            let Some(node) = goal.preferred else { continue };
+            let avoids = |node| self.avoided.contains(&(partition, node));
+            let node = match state.tuning.paused {
+                true => leader_location::without_moves(assignment, goal.preferred, avoids),
+                false => goal.preferred,
+            };
+            let Some(node) = node else { continue };
             let held = assignment.replica_on(node).is_some();
             let moving = state.moves.contains_key(&partition);
             if held && assignment.preferred != Some(node) && !moving {
                 cluster.decide(&Change::Prefer { partition, node }, DECIDE).await?;
+                if let Some(from) =
+                    assignment.preferred.filter(|it| avoids(*it) && state.stays(*it))
+                {
+                    tracing::info!(%partition, %from, to = %node, "moving a leader nearer to its quorum or into leader_zone");
+                }
                 waiting = true;
             }
         }

@@ -31,6 +31,7 @@ struct Record {
     allow_plaintext: bool,
     same_user_only: bool,
     zone: Option<String>,
+    leader_zone: Option<String>,
     weight: f64,
     ephemeral: bool,
     drain_timeout: Option<Duration>,
@@ -57,6 +58,7 @@ pub(crate) fn save(dir: &Path, options: &NodeOptions) -> Result<()> {
         allow_plaintext: options.allow_plaintext,
         same_user_only: options.same_user_only,
         zone: options.zone.clone(),
+        leader_zone: options.leader_zone.clone(),
         weight: options.weight,
         ephemeral: options.ephemeral,
         drain_timeout: options.drain_timeout,
@@ -109,6 +111,7 @@ pub(crate) fn with_recorded_settings(mut options: NodeOptions) -> Result<NodeOpt
     options.http_listen = options.http_listen.or(record.http_listen);
     options.drain_timeout = options.drain_timeout.or(record.drain_timeout);
     options.zone = options.zone.take().or(record.zone);
+    options.leader_zone = options.leader_zone.or(record.leader_zone);
     options.former.get_or_insert((place.cluster, Vec::new()));
     options.validate().map(|()| options)
 }
