@@ -57,7 +57,8 @@ impl Serve {
         let fallback = || Settings::log_format_of(environment::get);
         let settings = self.settings.over(lower.as_ref().map_or_else(|_| fallback(), Clone::clone));
         logging::begin_queued(
-            "warn,kvcore=info,distkv=info,openraft=error",
+            // `raft_inner` logs each call to a stopped replica, which is normal after a split or a move.
+            "warn,kvcore=info,distkv=info,openraft=error,openraft::raft::raft_inner=off",
             settings.log_format(),
         )?;
         environment::warn_of_unknown();

@@ -140,7 +140,7 @@ impl Job<'_> {
                 if std::mem::replace(&mut copied, sum) != sum && all.iter().all(Option::is_some) {
                     progressed = Instant::now();
                 }
-                let stalled = progressed.elapsed() >= STALL || self.blocks_repair();
+                let stalled = progressed.elapsed() >= STALL;
                 let step = self.lead(&parent, &all, stalled);
                 tokio::time::timeout(2 * DECIDE, step).await.unwrap_or(Ok(()))
             } else {
@@ -165,22 +165,33 @@ impl Job<'_> {
         all: &[Option<SplitProgress>],
         stalled: bool,
     ) -> Result<()> {
-        if !stalled && all.iter().flatten().all(|it| !it.failed) {
-            // The children serve only after the metadata has recorded the seal.
-            let ready = all.iter().all(|it| it.is_some_and(|it| it.ready))
-                && self.cluster.metadata.group().has_working_leader();
-            match ready {
-                false => return Ok(()),
-                true => match parent.seal(self.split).await {
-                    Ok(()) => return self.record(SplitStep::Sealed).await,
-                    // An earlier leader has cancelled it, and may not have recorded that.
-                    Err(error) if error.kind() == Kind::Conflict => {}
-                    Err(error) => return Err(error),
-                },
+        let copied = all.iter().all(|it| it.is_some_and(|it| it.ready));
+        // The children serve only after the metadata has recorded the seal.
+        let can_record = self.cluster.metadata.group().has_working_leader();
+        let reason = if self.blocks_repair() {
+            "one of its nodes is leaving or dead"
+        } else if all.iter().flatten().any(|it| it.failed) {
+            "a node cannot copy the partition; see that node's log"
+        } else if stalled {
+            match (all.iter().all(Option::is_some), copied, can_record) {
+                (false, ..) => "one of its nodes does not answer",
+                (_, false, _) => "the copy makes no progress",
+                (.., false) => "the metadata group has no leader",
+                _ => "sealing timed out; look for an unfinished transaction",
             }
-        }
+        } else if copied && can_record {
+            match parent.seal(self.split).await {
+                Ok(()) => return self.record(SplitStep::Sealed).await,
+                Err(error) if error.kind() == Kind::Conflict => {
+                    "too many results are stored, or an earlier leader has cancelled it"
+                }
+                Err(error) => return Err(error),
+            }
+        } else {
+            return Ok(());
+        };
         parent.cancel_split(self.split).await?;
-        tracing::warn!(partition = %self.parent, "cancelled a split, because a node is down, leaving or cannot copy the partition, a transaction is stuck, or too many results are stored; it will be tried again");
+        tracing::warn!(partition = %self.parent, reason, "cancelled a split; it will be tried again");
         self.record(SplitStep::Cancelled).await
     }
 
