@@ -41,9 +41,8 @@ impl LogTime {
     }
 }
 
-/// Says what time it is for the entries that this replica proposes: that of the machine's calendar, unless log time is
-/// ahead of it.
-pub(super) struct Calendar {
+/// Timestamps the entries that this replica proposes: with the wall clock, unless log time is ahead of it.
+pub(super) struct EntryClock {
     log_time: LogTime,
     clock: Arc<dyn Clock>,
     /// Where log time was when it was ahead last, and when that was.
@@ -51,10 +50,10 @@ pub(super) struct Calendar {
     since: Duration,
 }
 
-impl Calendar {
-    pub(super) fn new(log_time: LogTime, clock: Arc<dyn Clock>) -> Calendar {
+impl EntryClock {
+    pub(super) fn new(log_time: LogTime, clock: Arc<dyn Clock>) -> EntryClock {
         let since = clock.monotonic();
-        Calendar { log_time, clock, from_ms: 0, since }
+        EntryClock { log_time, clock, from_ms: 0, since }
     }
 
     /// The time of the next entry.
@@ -73,7 +72,7 @@ impl Calendar {
 mod tests {
     use super::*;
 
-    /// A machine whose calendar says something else than its other clock.
+    /// A machine whose wall clock differs from its monotonic clock.
     #[derive(Debug, Default)]
     struct Machine {
         wall_ms: AtomicU64,
@@ -100,22 +99,22 @@ mod tests {
     #[test]
     fn a_new_leader_continues_from_the_time_that_clients_are_told() {
         let (machine, log_time) = (Arc::new(Machine::default()), LogTime::default());
-        let mut calendar = Calendar::new(log_time.clone(), machine.clone());
+        let mut entry_clock = EntryClock::new(log_time.clone(), machine.clone());
         log_time.reached(1 << 40);
         log_time.advanced(machine.monotonic());
         machine.pass(100_000_000);
         let told = log_time.advanced(machine.monotonic());
-        assert_eq!([told, calendar.now_ms()], [(1 << 40) + 90_000_000; 2]);
+        assert_eq!([told, entry_clock.now_ms()], [(1 << 40) + 90_000_000; 2]);
     }
 
     #[test]
-    fn time_runs_on_where_a_calendar_was_ahead_and_is_caught_up_with() {
+    fn log_time_advances_until_the_wall_clock_catches_up() {
         let (machine, log_time) = (Arc::new(Machine::default()), LogTime::default());
         machine.pass(1_000);
-        let mut calendar = Calendar::new(log_time.clone(), machine.clone());
+        let mut entry_clock = EntryClock::new(log_time.clone(), machine.clone());
         // What was proposed is applied.
         let mut next = || {
-            let now_ms = calendar.now_ms();
+            let now_ms = entry_clock.now_ms();
             log_time.reached(now_ms);
             now_ms
         };
@@ -136,6 +135,6 @@ mod tests {
         machine.pass(1_000);
         assert_eq!(next(), 101_001);
         machine.pass(1_000);
-        assert_eq!(next(), 102_001, "that of the calendar again");
+        assert_eq!(next(), 102_001, "the wall clock again");
     }
 }

@@ -17,7 +17,7 @@ use tracing::{Instrument, trace_span};
 
 use super::elapsed::{Stamp, Stamper};
 use super::entry::Entry;
-use super::log_time::Calendar;
+use super::log_time::EntryClock;
 use crate::raft::{Group, Reply};
 use crate::rpc::pacer::{InFlight, MAX_IN_FLIGHT, Pacer};
 use crate::rpc::waits::Wait;
@@ -108,7 +108,7 @@ pub(super) struct Proposer {
 impl Proposer {
     pub(super) fn start(
         group: Group,
-        calendar: Calendar,
+        entry_clock: EntryClock,
         stamper: Stamper,
         limit_doublings: u32,
     ) -> Proposer {
@@ -116,7 +116,7 @@ impl Proposer {
         let (queue, waiting) = mpsc::channel(limit);
         let level = Arc::<AtomicU8>::default();
         let (pauses, requested) = mpsc::channel(1);
-        tokio::spawn(run(group, calendar, stamper, level.clone(), waiting, requested));
+        tokio::spawn(run(group, entry_clock, stamper, level.clone(), waiting, requested));
         Proposer { queue, shares: Budget::new(limit), pauses, level }
     }
 
@@ -185,7 +185,7 @@ impl Proposer {
 
 async fn run(
     group: Group,
-    mut calendar: Calendar,
+    mut entry_clock: EntryClock,
     stamper: Stamper,
     level: Arc<AtomicU8>,
     mut waiting: mpsc::Receiver<Place>,
@@ -222,7 +222,7 @@ async fn run(
                 if !gathered.commands.is_empty() {
                     let level = level.load(Ordering::Relaxed);
                     let stamp = gathered.timed.then(|| stamper.stamp(group.leads_in().unwrap_or(0)));
-                    let entry = propose(group.clone(), level, calendar.now_ms(), stamp, gathered, pacer.begin()).boxed();
+                    let entry = propose(group.clone(), level, entry_clock.now_ms(), stamp, gathered, pacer.begin()).boxed();
                     let leader = group.clone();
                     under_way.push(settle(group.lease(), move || leader.has_lease(), entry));
                 }

@@ -113,8 +113,8 @@ async fn who_gives_up_takes_back_what_was_not_proposed_and_only_that() {
     }));
     let replica = leading(engine.clone(), seam.clone()).await;
     let stamper = Stamper::new(Default::default(), &seam, replica.id());
-    let calendar = Calendar::new(LogTime::default(), seam.clock);
-    let proposer = Arc::new(Proposer::start(replica.group().clone(), calendar, stamper, 0));
+    let entry_clock = EntryClock::new(LogTime::default(), seam.clock);
+    let proposer = Arc::new(Proposer::start(replica.group().clone(), entry_clock, stamper, 0));
     // Set up and applied; from here on the engine stands still.
     proposer.propose(command(1), Box::new(())).await.unwrap();
     let before = replica.group().weight().entries;

@@ -14,7 +14,7 @@ use super::elapsed::Stamper;
 use super::expiry::{ExpiryLimit, Sweeper, Waiters};
 use super::lease::Lease;
 use super::log_history::LogHistory;
-use super::log_time::Calendar;
+use super::log_time::EntryClock;
 use super::propose::Proposer;
 use super::read_index::Barrier;
 use super::readers::{ReadPools, Readers};
@@ -112,7 +112,7 @@ impl Replica {
             options.reads.apply,
         )
         .with_limit_doublings(options.limit_doublings);
-        let calendar = Calendar::new(apply.log_time(), options.seam.clock.clone());
+        let entry_clock = EntryClock::new(apply.log_time(), options.seam.clock.clone());
         let time = options.pool.time().clone();
         let log_history =
             LogHistory::new(apply.log_time(), time.clone(), options.seam.clock.clone());
@@ -135,7 +135,8 @@ impl Replica {
         })
         .await?;
         let lease = Lease::new(group.clone(), options.seam.clone());
-        let proposer = Proposer::start(group.clone(), calendar, stamper, options.limit_doublings);
+        let proposer =
+            Proposer::start(group.clone(), entry_clock, stamper, options.limit_doublings);
         let barrier = Barrier::new(group.clone(), options.pool.clone(), options.limit_doublings);
         let stopped = AtomicBool::new(false);
         Ok(Replica {

@@ -114,7 +114,7 @@ pub(super) struct Connection {
     _registration: NotInherited,
     tcp: TcpStream,
     bell: Doorbell,
-    patience: BoxFuture<'static, ()>,
+    expiry: BoxFuture<'static, ()>,
     over: bool,
     /// Bytes that may still be read before authentication; `None` without a limit.
     allowance: Option<usize>,
@@ -129,14 +129,14 @@ impl Connection {
     ) -> Connection {
         let stage = Arc::new(watch::Sender::new(Stage::Connected));
         let activity = Activity::default();
-        let patience =
-            Box::pin(when_woken(patience(stage.subscribe(), activity.begin(Usage::Call), stop)));
+        let expiry =
+            Box::pin(when_woken(expiry(stage.subscribe(), activity.begin(Usage::Call), stop)));
         let bell = Doorbell { stage, activity, slot: Arc::new(slot) };
         Connection {
             _registration: NotInherited::new(&tcp),
             tcp,
             bell,
-            patience,
+            expiry,
             over: false,
             allowance: restricted.then_some(UNAUTHENTICATED_BYTES),
         }
@@ -172,7 +172,7 @@ impl Connection {
     /// Fails once the time is up. Only reads ask: a connection always waits for its next byte, so
     /// that is where the end is noticed.
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        self.over = self.over || self.patience.as_mut().poll(context).is_ready();
+        self.over = self.over || self.expiry.as_mut().poll(context).is_ready();
         if self.over {
             return Err(io::Error::new(
                 io::ErrorKind::TimedOut,
@@ -185,7 +185,7 @@ impl Connection {
 
 /// Returns when the connection's time is up. It counts as active during the handshake. After that a link tracks its own
 /// activity, and a public connection is pinged like an idle one.
-async fn patience(
+async fn expiry(
     mut stage: watch::Receiver<Stage>,
     active: Active,
     mut stop: watch::Receiver<bool>,
