@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use itertools::Itertools;
 use tokio::time::Instant;
 
 use super::reads::{deletion_count, page, span, value};
@@ -59,7 +60,7 @@ pub(super) async fn run(
     let freshness = Freshness { consistency, nearest: batch.nearest };
     let ready = ready(host, &partitions, freshness).await;
     let (room, needs_leader) = (Arc::new(room), !freshness.anywhere());
-    let mut results = vec![message::ReadResult::default(); partitions.len()];
+    let mut results = Vec::from_iter(partitions.iter().map(|_| message::ReadResult::default()));
     let (mut on_disk, mut hits) = (Vec::new(), 0);
     for ((place, partition), result) in partitions.iter().enumerate().zip(&mut results) {
         let Some((replica, how)) = ready.get(partition).filter(|_| has_room(&room)) else {
@@ -144,7 +145,7 @@ fn partitions(
 async fn ready(host: &Host, partitions: &[PartitionId], freshness: Freshness) -> Ready {
     // `collect` would sort all of them first.
     let mut distinct = BTreeSet::<PartitionId>::new();
-    distinct.extend(partitions);
+    distinct.extend(partitions.iter().dedup());
     let prove = |partition| async move {
         let replica = host.replica(partition).filter(|it| serves(it, freshness.anywhere()))?;
         let how = replica.prove(freshness.consistency).await.ok()?;

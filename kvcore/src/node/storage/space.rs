@@ -279,7 +279,8 @@ pub(crate) fn is_reserve(path: &Path) -> bool {
         && File::open(path).is_ok_and(|file| {
             // An unreadable sector is no evidence of foreign content.
             drop(file.take(64 * 1024).read_to_end(&mut head));
-            head.iter().all(|byte| *byte == 0)
+            // Unlike `all`, this is vectorized.
+            head.iter().fold(0, |bits, byte| bits | byte) == 0
         })
 }
 

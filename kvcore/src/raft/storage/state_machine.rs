@@ -209,8 +209,9 @@ impl StateMachine {
         let payloads: Vec<Bytes> = payloads.collect();
         self.parts.apply.prefetch(&payloads).await?;
         let mut begun = Some(tokio::time::Instant::now());
-        let mut batch =
-            Batch::with_capacity(payloads.iter().map(Bytes::len).sum::<usize>() + BESIDES);
+        // Stored pairs are a little larger than their commands, and growing the batch would copy it.
+        let bytes: usize = payloads.iter().map(Bytes::len).sum();
+        let mut batch = Batch::with_capacity(bytes + bytes / 4 + BESIDES);
         let mut replies = Vec::with_capacity(run.len());
         for entry in run {
             let at = position(&entry.log_id());

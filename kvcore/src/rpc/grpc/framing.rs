@@ -89,7 +89,8 @@ fn encode(packet: &Packet) -> Result<Bytes, Status> {
     let mut message = Vec::with_capacity(PREFIX + length);
     message.put_u8(0);
     message.put_u32(prefix);
-    packet.encode(&mut message).map_err(|error| Status::internal(error.to_string()))?;
+    // `encode` would compute the length again.
+    packet.encode_raw(&mut message);
     Ok(message.into())
 }
 
