@@ -488,8 +488,8 @@ bench-scaling: $(BINARY) ## check the targets for splitting 1 GiB and for the lo
 	mkdir -p dist/data; export TMPDIR="$$PWD/dist/data"; $(BENCH) scale-out; $(BENCH) split $(if $(RATE),-- --rate $(RATE))
 
 bench-regression: $(BINARY) .venv/.wheel ## compare the instructions and rates of puts and gets with a release: BASELINE=path/to/distkv (8 minutes)
-	.venv/bin/python tests/bench/instructions.py $(BASELINE) $(BINARY)
-	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build))
+	status=0; .venv/bin/python tests/bench/instructions.py $(BASELINE) $(BINARY) || status=$$?; \
+	$(BENCH) regression -- $(or $(BASELINE),$(error set BASELINE to the distkv program of an earlier build)); exit $$status
 
 bench-sqlite: build ## compare synced puts from one Python thread with SQLite's (30 seconds)
 	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/versus_sqlite.py

@@ -5,6 +5,7 @@ Unlike rates, the counts hardly depend on the machine or its load.
 
 import argparse
 import asyncio
+import itertools
 import re
 import shutil
 import subprocess
@@ -23,6 +24,8 @@ LOADS = {
     "batched put": (True, 256, 30),
 }
 TOLERANCE = 1.05
+# Periodic work and idle polling only add instructions, so the lowest count is used.
+RUNS = 3
 TIMEOUT = 120
 
 
@@ -37,7 +40,7 @@ def control(pid: int, *command: str) -> None:
 
 
 async def count(program: str, profiles: Path) -> list[float]:
-    """Returns the instructions per call of each load, and writes its profile."""
+    """Returns the instructions per call of each load, and writes the profile of each run."""
     callgrind = ["valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={profiles}"]
     counts = []
     # With one partition, periodic work is a small part of the count.
@@ -45,13 +48,17 @@ async def count(program: str, profiles: Path) -> list[float]:
         async with aio.connect(address, timeout=TIMEOUT) as db:
             await call(db, True, 256, 1)
             control(pid, "instrumentation", "on")
-            for number, (writes, in_flight, rounds) in enumerate(LOADS.values(), 1):
+            dumps = (Path(f"{profiles}.{number}") for number in itertools.count(1))
+            for writes, in_flight, rounds in LOADS.values():
                 await call(db, writes, in_flight, rounds // 10)
-                control(pid, "zero")
-                await call(db, writes, in_flight, rounds)
-                control(pid, "dump")
-                (total,) = re.findall(r"^summary: (\d+)", Path(f"{profiles}.{number}").read_text(), re.MULTILINE)
-                counts.append(int(total) / (in_flight * rounds))
+                totals = []
+                for _ in range(RUNS):
+                    control(pid, "zero")
+                    await call(db, writes, in_flight, rounds)
+                    control(pid, "dump")
+                    (total,) = re.findall(r"^summary: (\d+)", next(dumps).read_text(), re.MULTILINE)
+                    totals.append(int(total))
+                counts.append(min(totals) / (in_flight * rounds))
     return counts
 
 

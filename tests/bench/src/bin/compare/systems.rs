@@ -18,8 +18,6 @@ use crate::usage::{wait_idle, wait_settled};
 use crate::workload::{System, Workload};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a cluster gets to notice a distant node.
-const LEADER_PLACEMENT: Duration = Duration::from_secs(15);
 
 /// A running cluster that holds a workload's keys.
 pub struct Deployment<'a> {
@@ -95,7 +93,13 @@ impl<'a> Deployment<'a> {
                         cluster.seats[0].listens(),
                         delay,
                     );
-                    thread::sleep(LEADER_PLACEMENT);
+                    // A node that is hardly farther than the others keeps its leaders.
+                    if plan.distant_rtt_ms > plan.rtt_ms.map(|near| 2 * near + 8) {
+                        eventually(TIMEOUT, "leaders to leave the distant node", || {
+                            let led = cluster.seats[0].led()?;
+                            if led.is_empty() { Ok(()) } else { Err(format!("it leads {led:?}")) }
+                        });
+                    }
                 }
                 let client = patient(&cluster.endpoints());
                 if workload.grouped {
