@@ -16,6 +16,7 @@ import distkv
 import flask
 import flask_caching
 import limits
+import ormsgpack
 import pytest
 from builds import Release, since
 from django.conf import settings
@@ -133,6 +134,18 @@ def test_langgraph_resumes_an_interrupted_run(old: str, client: distkv.Client) -
     assert list(reader.list(config)) == history
     resumed = graph.compile(reader).invoke(Command(resume="approved"), config)
     assert resumed == {"steps": ["asked", "drafted", "approved"]}
+
+
+def test_langgraph_with_a_large_channel(old: str, client: distkv.Client) -> None:
+    graph = StateGraph(State).add_node("step", lambda state: {}).add_edge(START, "step")
+    older, newer = (module.DistkvSaver for module in adapters(old, "langgraph"))
+    config, step = {"configurable": {"thread_id": "t"}}, "x" * 100_000
+    savers = [older(client), newer(client, share_channels=False), older(client), newer(client), newer(client)]
+    for count, saver in enumerate(savers, 1):
+        assert graph.compile(saver).invoke({"steps": [step]}, config) == {"steps": [step] * count}
+    if old.endswith("0ac056ba"):
+        with pytest.raises(ormsgpack.MsgpackDecodeError):
+            older(client).get_tuple(config)
 
 
 def test_json_map(old: str, client: distkv.Client) -> None:

@@ -1,11 +1,6 @@
 """A LangGraph checkpointer, for synchronous and asynchronous graphs.
 
-Under `langgraph/KEY_PREFIX/THREAD/`, each value is a MessagePack array, in which the serializer's output is a pair:
-
-    c/NAMESPACE/ID         [parent id, checkpoint, metadata]
-    w/NAMESPACE/ID/TASK    one [task path, task id, index, channel, value] per write
-
-A checkpoint and the writes of a task are each one key, so each is stored atomically.
+A checkpoint and the writes of a task are each stored atomically, under `langgraph/KEY_PREFIX/THREAD/`.
 """
 
 from asyncio import to_thread
@@ -28,8 +23,12 @@ from langgraph.checkpoint.serde.base import SerializerProtocol
 from ormsgpack import packb, unpackb
 
 from ._namespace import Location, Namespace, escape, unescape
+from ._records import Record, Records
 
 __all__ = ["DistkvSaver"]
+
+# A channel of this size is stored separately, so that checkpoints can share it.
+_SHARED_BYTES = 16 << 10
 
 
 class _Ref(NamedTuple):
@@ -52,14 +51,25 @@ class DistkvSaver(BaseCheckpointSaver[int]):
     """Pass it as `graph.compile(checkpointer=...)`. The asynchronous methods run in the event loop's executor.
 
     location: a directory, a `distkv://` URL or a blocking client.
+    share_channels: False stores all channels in each checkpoint, so that distkv 0.2.0 can read those up to 8 MiB.
     settings: keywords of `distkv.connect`.
     """
 
     def __init__(
-        self, location: Location, *, key_prefix: str = "", serde: SerializerProtocol | None = None, **settings: Any
+        self,
+        location: Location,
+        *,
+        key_prefix: str = "",
+        serde: SerializerProtocol | None = None,
+        share_channels: bool = True,
+        **settings: Any,
     ) -> None:
         super().__init__(serde=serde)
         self._store = Namespace(location, "langgraph", key_prefix, settings)
+        self._share_channels = share_channels
+
+    def _records(self, thread: str) -> Records:
+        return Records(self._store.client, self._key(thread, ""), (b"w/", b"c/"))
 
     def _key(self, *segments: object) -> bytes:
         """A last segment of "" makes it the prefix of the keys below the others."""
@@ -71,29 +81,41 @@ class DistkvSaver(BaseCheckpointSaver[int]):
     def _writes_key(self, ref: _Ref, task: str = "") -> bytes:
         return self._key(ref.thread, "w", ref.namespace, ref.id, task)
 
+    def _paths(self, *segments: object, limit: int | None = None) -> Iterator[tuple[str, ...]]:
+        """The segments of the keys below these, in descending order."""
+        for key in self._store.client.scan(prefix=self._key(*segments, ""), keys_only=True, reverse=True, limit=limit):
+            yield tuple(unescape(segment) for segment in key.removeprefix(self._store.prefix).split(b"/"))
+
     def _refs(self, *segments: object, limit: int | None = None) -> Iterator[_Ref]:
         """The checkpoints below the segments. Within a namespace, the latest is first."""
-        for key in self._store.client.scan(prefix=self._key(*segments, ""), keys_only=True, reverse=True, limit=limit):
-            match [unescape(segment) for segment in key.removeprefix(self._store.prefix).split(b"/")]:
+        for path in self._paths(*segments, limit=limit):
+            match path:
                 case [thread, "c", namespace, checkpoint]:
                     yield _Ref(thread, namespace, checkpoint)
 
     def _loads(self, pair: Sequence[Any]) -> Any:
         return self.serde.loads_typed((pair[0], pair[1]))
 
-    def _load(self, ref: _Ref, filter: dict[str, Any] | None = None) -> CheckpointTuple | None:
-        if (stored := self._store.client.get(self._checkpoint_key(ref))) is None:
+    def _matches(self, ref: _Ref, filter: dict[str, Any]) -> bool:
+        if (record := self._records(ref.thread).get(self._checkpoint_key(ref), parts=False)) is None:
+            return False
+        metadata = self._loads(unpackb(record.head)[2])
+        return all(metadata.get(name) == value for name, value in filter.items())
+
+    def _load(self, ref: _Ref, *, parts: bool = True) -> CheckpointTuple | None:
+        """Without `parts`, the value of each large channel is None."""
+        records = self._records(ref.thread)
+        if (record := records.get(self._checkpoint_key(ref), parts=parts)) is None:
             return None
-        parent, checkpoint, metadata = unpackb(stored)
-        metadata = self._loads(metadata)
-        if filter and any(metadata.get(name) != value for name, value in filter.items()):
-            return None
-        tasks = self._store.client.scan(prefix=self._writes_key(ref))
-        writes = sorted(write for _, task in tasks for write in unpackb(task))
+        parent, serialized, metadata, *shared = unpackb(record.head)
+        checkpoint = self._loads(serialized)
+        for (channel, kind), value in zip(shared, record.parts, strict=parts):
+            checkpoint["channel_values"][channel] = self._loads((kind, value))
+        writes = sorted(write for task in records.heads(self._writes_key(ref)) for write in unpackb(task))
         return CheckpointTuple(
             ref.config(),
-            self._loads(checkpoint),
-            metadata,
+            checkpoint,
+            self._loads(metadata),
             ref._replace(id=parent).config() if parent else None,
             [(task, channel, self._loads(value)) for _, task, _, channel, value in writes],
         )
@@ -131,7 +153,8 @@ class DistkvSaver(BaseCheckpointSaver[int]):
             and not (end and ref.id >= end)
         ]
         refs.sort(key=lambda ref: ref.id, reverse=True)
-        yield from islice((found for ref in refs if (found := self._load(ref, filter))), limit)
+        matching = (ref for ref in refs if not filter or self._matches(ref, filter))
+        yield from islice((found for ref in matching if (found := self._load(ref))), limit)
 
     def put(
         self,
@@ -142,8 +165,15 @@ class DistkvSaver(BaseCheckpointSaver[int]):
     ) -> RunnableConfig:
         parent, dumps = _Ref.of(config), self.serde.dumps_typed
         ref = parent._replace(id=checkpoint["id"])
-        record = [parent.id, dumps(checkpoint), dumps(get_checkpoint_metadata(config, metadata))]
-        self._store.client.put(self._checkpoint_key(ref), packb(record))
+        values = checkpoint.get("channel_values", {}) if self._share_channels else {}
+        # By content and not by version: two forks of a thread give the same version to different values.
+        shared = {name: pair for name, value in values.items() if len((pair := dumps(value))[1]) >= _SHARED_BYTES}
+        rest = {**checkpoint, "channel_values": values | dict.fromkeys(shared)} if shared else checkpoint
+        kinds = [(name, kind) for name, (kind, _) in shared.items()]
+        head = packb([parent.id, dumps(rest), dumps(get_checkpoint_metadata(config, metadata)), *kinds])
+        record = Record(head, [bytes(value) for _, value in shared.values()])
+        similar = self._checkpoint_key(parent) if parent.id else None
+        self._records(ref.thread).put(self._checkpoint_key(ref), record, similar)
         return ref.config()
 
     def put_writes(
@@ -160,17 +190,19 @@ class DistkvSaver(BaseCheckpointSaver[int]):
                     merged[index] = [task_path, task_id, index, channel, value]
             return packb([*merged.values()])
 
-        self._store.client.update(self._writes_key(_Ref.of(config), task_id), merge)
+        ref = _Ref.of(config)
+        self._records(ref.thread).update(self._writes_key(ref, task_id), merge)
 
     def delete_thread(self, thread_id: str) -> None:
-        self._store.client.delete_prefix(self._key(thread_id, ""))
+        self._records(thread_id).clear()
 
     def delete_for_runs(self, run_ids: Sequence[str]) -> None:
         if isinstance(run_ids, str):
             raise TypeError("run_ids must be a list of ids, not one str")
-        runs = {str(run) for run in run_ids}
+        if not (runs := {str(run) for run in run_ids}):
+            return
         unwanted, children = set(), []
-        for found in self.list(None) if runs else ():
+        for found in filter(None, (self._load(ref, parts=False) for ref in self._refs())):
             if "run_id" in found.metadata and str(found.metadata["run_id"]) in runs:
                 unwanted.add(_Ref.of(found.config))
             elif found.parent_config:
@@ -183,12 +215,12 @@ class DistkvSaver(BaseCheckpointSaver[int]):
                 )
         for ref in sorted(unwanted, reverse=True):
             self._delete(ref)
+        # In all threads, so that repeating an interrupted call leaves nothing.
+        for thread in {path[0] for path in self._paths() if path[1:2] == ("v",)}:
+            self._records(thread).collect_garbage()
 
     def copy_thread(self, source_thread_id: str, target_thread_id: str) -> None:
-        source, target = self._key(source_thread_id, ""), self._key(target_thread_id, "")
-        for kind in (b"w/", b"c/"):
-            pairs = self._store.client.scan(prefix=source + kind)
-            self._store.client.update((target + key.removeprefix(source), value) for key, value in pairs)
+        self._records(source_thread_id).copy_to(self._records(target_thread_id))
 
     def prune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
         if isinstance(thread_ids, str):
@@ -205,14 +237,15 @@ class DistkvSaver(BaseCheckpointSaver[int]):
                     needed[ref.namespace] = set(self._ancestors_with_deltas(ref))
                 elif ref not in needed[ref.namespace]:
                     self._delete(ref)
+            self._records(thread).collect_garbage()
 
     def _ancestors_with_deltas(self, ref: _Ref) -> Iterator[_Ref]:
         """The ancestors from which a checkpoint's `DeltaChannel`s are rebuilt, back to a snapshot of each."""
-        found = self._load(ref)
+        found = self._load(ref, parts=False)
         channels = set(found.metadata.get("counters_since_delta_snapshot", ())) if found else set()
         while found and found.parent_config and (channels := channels - found.checkpoint["channel_values"].keys()):
             yield (parent := _Ref.of(found.parent_config))
-            found = self._load(parent)
+            found = self._load(parent, parts=False)
 
     async def aget_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return await to_thread(self.get_tuple, config)
