@@ -31,7 +31,7 @@ def _capped(ttl: float | None) -> float | None:
 
 
 class CacheStore(Namespace):
-    """Serialized values by a framework's keys."""
+    """Serialized values by a framework's keys. Unconditional writes return True, unlike their `fail_open` fallback."""
 
     def get(self, key: str) -> bytes | None:
         return self.client.get(self.key(key))
@@ -42,11 +42,12 @@ class CacheStore(Namespace):
     def delete(self, key: str) -> bool:
         return self.client.delete(self.key(key))
 
-    def set(self, key: str, value: bytes, ttl: float | None) -> None:
+    def set(self, key: str, value: bytes, ttl: float | None) -> bool:
         if _is_over(ttl):
             self.delete(key)
         else:
             self.client.put(self.key(key), value, ttl=_capped(ttl))
+        return True
 
     def add(self, key: str, value: bytes, ttl: float | None) -> bool:
         if _is_over(ttl):
@@ -74,18 +75,20 @@ class CacheStore(Namespace):
         self.modify(self.key(key), change)
         return total
 
-    def get_many(self, keys: Iterable[str]) -> Iterator[bytes | None]:
+    def get_many(self, keys: Iterable[str]) -> list[bytes | None]:
+        values: list[bytes | None] = []
         for chunk in _chunks(map(self.key, keys)):
-            yield from map(self.client.get_many(chunk, by_partition=True).get, chunk)
+            values += map(self.client.get_many(chunk, by_partition=True).get, chunk)
+        return values
 
-    def delete_many(self, keys: Iterable[str]) -> None:
+    def delete_many(self, keys: Iterable[str]) -> bool:
         for chunk in _chunks(map(self.key, keys)):
             self.client.batch([("delete", key) for key in chunk], by_partition=True)
+        return True
 
-    def set_many(self, values: Mapping[str, bytes], ttl: float | None) -> None:
+    def set_many(self, values: Mapping[str, bytes], ttl: float | None) -> bool:
         if _is_over(ttl):
-            self.delete_many(values)
-            return
+            return self.delete_many(values)
         batch, size = {}, 0
         for count, (key, value) in enumerate(values.items(), 1):
             batch[self.key(key)] = value
@@ -93,3 +96,4 @@ class CacheStore(Namespace):
             if count == len(values) or len(batch) == _BATCH_KEYS or size >= _BATCH_BYTES:
                 self.client.put_many(batch, ttl=_capped(ttl), by_partition=True)
                 batch, size = {}, 0
+        return True

@@ -27,7 +27,8 @@ def is_member(location: object) -> bool:
     return isinstance(location, str) and _MEMBER_URL.match(location) is not None
 
 
-def _wait_while(condition: Callable[[], bool], seconds: float = float("inf")) -> None:
+def wait_while(condition: Callable[[], bool], seconds: float = float("inf")) -> None:
+    """Waits until the condition is false, or the time is over."""
     # Unlike a lock, polling works across forks, and between threads and greenlets with or without monkey patching.
     deadline = time.monotonic() + seconds
     while condition() and time.monotonic() < deadline:
@@ -55,12 +56,12 @@ class Starter:
         atexit.register(self._stop)
         # A server may fork next, which should not coincide with the core's process-wide set-up. With monkey patching,
         # the thread also runs only while this one waits.
-        _wait_while(lambda: self._running() and self._error is None, _SETUP_SECONDS)
+        wait_while(lambda: self._running() and self._error is None, _SETUP_SECONDS)
 
     def wait(self) -> None:
         """Waits for the end of the current or next attempt, which `start_timeout` limits, and raises its error."""
         earlier = self._error
-        _wait_while(lambda: self._running() and self._error is earlier)
+        wait_while(lambda: self._running() and self._error is earlier)
         if self._running() and self._error is not None:
             raise copy.copy(self._error)  # each caller needs its own traceback
 
@@ -80,7 +81,7 @@ class Starter:
                         # Only the text: error reports collect a traceback's variables, which may hold a token.
                         log.warning("cannot start the cluster member; retrying: %s", str(error))
                     self._error = error
-                _wait_while(lambda: not self._exiting, _RETRY_SECONDS)
+                wait_while(lambda: not self._exiting, _RETRY_SECONDS)
         except Exception as error:  # such as an unknown keyword, which each call will raise too
             log.error("cannot start the cluster member: %s", str(error))
         finally:
@@ -89,4 +90,4 @@ class Starter:
     def _stop(self) -> None:
         """Runs before the package's exit handler, which closes the node, or cancels an ephemeral one's start."""
         self._exiting = True
-        _wait_while(self._running, _EXIT_SECONDS)
+        wait_while(self._running, _EXIT_SECONDS)

@@ -49,6 +49,15 @@ class Namespace:
         self._identity = (self._location, *sorted(settings.items()))
         self.started_member = self._start_member()
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Namespace) and self._keys_and_client() == other._keys_and_client()
+
+    def __hash__(self) -> int:
+        return hash(self._keys_and_client())
+
+    def _keys_and_client(self) -> tuple[bytes, object]:
+        return self.prefix, id(self._location) if isinstance(self._location, distkv.Client) else self._identity
+
     def _start_member(self) -> bool:
         """Starts the location's member, if it has one. Returns whether this call was the one to do so."""
         if not is_member(self._location) or self._identity in _clients:
@@ -65,6 +74,10 @@ class Namespace:
             client = distkv.connect(self._location, **self._settings)
             if _clients.setdefault(self._identity, client) is not client:
                 client.close()
+
+    def is_connected(self) -> bool:
+        """Whether `client` returns at once."""
+        return isinstance(self._location, distkv.Client) or self._identity in _clients
 
     @property
     def client(self) -> distkv.Client:

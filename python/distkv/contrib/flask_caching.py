@@ -11,7 +11,7 @@ __all__ = ["Cache"]
 
 
 class Cache(cachelib.Cache, BaseCache):
-    """The cachelib backend, configured by a Flask application. `CACHE_OPTIONS` are keywords of `distkv.connect`."""
+    """The cachelib backend, configured by a Flask application. `CACHE_OPTIONS` are its keywords."""
 
     @classmethod
     def factory(cls, app: Flask, config: dict[str, Any], args: list[Any], kwargs: dict[str, Any]) -> Self:

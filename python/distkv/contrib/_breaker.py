@@ -1,0 +1,150 @@
+"""The circuit breaker of a cache with `fail_open`.
+
+After a call has failed, a thread probes the store until it answers. Meanwhile calls return their fallback at once.
+Such a thread also makes the first connection, which can take much longer than a call.
+"""
+
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import ParamSpec, TypeVar
+
+import distkv
+
+from ._member import wait_while
+from ._namespace import Namespace
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+_OUTAGE = (distkv.UnavailableError, distkv.TimeoutError, distkv.OverloadedError)
+# If the first probe succeeds this quickly, only one call has failed, for example on a busy key.
+_GRACE_SECONDS = 0.25
+_RETRY_SECONDS = 0.2
+_CONNECT_SECONDS = 5.0
+# How much longer than the slowest attempt the next may take. A greenlet stops running if its thread becomes idle.
+_STALL_SECONDS = 2.0
+
+# Django creates a cache for each thread, and they share a probe.
+_probes: "dict[Namespace, _Probe]" = {}
+# A forked child has none of the threads.
+os.register_at_fork(after_in_child=_probes.clear)
+
+_log = logging.getLogger("distkv.usage")
+
+
+class Breaker:
+    """Guards the calls to a store. Without one, it only makes them. If `raises`, an outage is a quick error."""
+
+    def __init__(self, store: Namespace | None = None, *, raises: bool = False) -> None:
+        self._store = store
+        self._raises = raises
+
+    def for_sessions(self) -> "Breaker":
+        return Breaker(self._store, raises=True)
+
+    def for_keys(self, keys: Iterable[object], session_prefix: str) -> "Breaker":
+        return self.for_sessions() if self._store and any(str(key).startswith(session_prefix) for key in keys) else self
+
+    def call(self, fallback: _T, function: Callable[_P, _T], *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        if (store := self._store) is None:
+            return function(*args, **kwargs)
+        if probe := _outage(store):
+            probe.report()
+            if self._raises:
+                raise distkv.UnavailableError(f"the session store is unavailable: {probe.cause}")
+            return fallback
+        begun = time.monotonic()
+        try:
+            return function(*args, **kwargs)
+        except _OUTAGE as error:
+            probe = _Probe(store, begun).start()
+            # Only the text: error reports collect a traceback's variables, which may hold a token.
+            probe.cause = str(error)
+            probe.report()
+            if self._raises:
+                raise
+            return fallback
+        except (Exception, KeyboardInterrupt, SystemExit):
+            raise
+        except BaseException:  # a deadline of gevent, which may always be shorter than the timeout
+            if time.monotonic() - begun > _GRACE_SECONDS:
+                _Probe(store, begun).start()
+            raise
+
+
+class _Probe:
+    """Calls wait for it until `opens_at`, and then skip the store until it ends, or until `stalls_at`."""
+
+    def __init__(self, store: Namespace, begun: float, grace: float = _GRACE_SECONDS) -> None:
+        self._store = store
+        self._longest = grace
+        self.cause = "it did not answer in time"
+        self.reported = False
+        self.opens_at = time.monotonic() + grace
+        self._failed(begun)
+
+    def _failed(self, begun: float) -> None:
+        now = time.monotonic()
+        self._longest = max(self._longest, now - begun)
+        self.stalls_at = now + self._longest + _STALL_SECONDS
+
+    def start(self) -> "_Probe":
+        """Starts the thread, unless the store has a probe. Returns the store's probe."""
+        if (current := _probes.setdefault(self._store, self)) is self:
+            try:
+                threading.Thread(target=self._run, name="distkv-probe", daemon=True).start()
+            except RuntimeError:  # no thread can start during interpreter shutdown
+                self.end()
+        return current
+
+    def is_running(self) -> bool:
+        return _probes.get(self._store) is self
+
+    def end(self) -> None:
+        if self.is_running():
+            _probes.pop(self._store, None)
+
+    def report(self) -> None:
+        if not self.reported:
+            self.reported = True
+            _log.warning("the cache is unavailable, so reads miss and writes are dropped: %s", self.cause)
+
+    def _run(self) -> None:
+        # Any other error is no outage, and the next call will raise it.
+        with suppress(Exception):
+            while self.is_running() and not self._answers():
+                wait_while(self.is_running, _RETRY_SECONDS)
+            if self.reported and self.is_running():
+                _log.warning("the cache answers again; entries whose writes were dropped may be stale")
+        self.end()
+
+    def _answers(self) -> bool:
+        begun = time.monotonic()
+        try:
+            # A scan involves every partition.
+            next(self._store.client.scan(prefix=self._store.prefix, keys_only=True, limit=1), None)
+        except _OUTAGE as error:
+            self.cause = str(error)
+            self._failed(begun)
+            return False
+        return True
+
+
+def _outage(store: Namespace) -> _Probe | None:
+    """The probe because of which a call should skip the store."""
+    now, probe = time.monotonic(), _probes.get(store)
+    if probe is None or now >= probe.stalls_at:
+        if stalled := probe:
+            stalled.end()
+        if store.is_connected():
+            return None
+        probe = _Probe(store, now, _CONNECT_SECONDS)
+        if stalled:
+            probe.opens_at, probe.reported = now + _GRACE_SECONDS, stalled.reported
+        probe = probe.start()
+    wait_while(probe.is_running, probe.opens_at - now)
+    return probe if probe.is_running() else None
