@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::leadership::{ANY_LOG, REST, STEP, Transfers, heirs};
+use super::leadership::{REST, STEP, Transfers, heirs, max_latency_for_move};
 use super::plan::is_balancing;
 use crate::metadata::{Change, Move, State};
 use crate::node::context::{ClusterView, Disk};
@@ -134,12 +134,17 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
     }
     if leaving {
         // The next leader finds the move as it is and does the rest.
-        let heir = heirs(cluster, slice::from_ref(replica), ANY_LOG).await.0.remove(&partition);
-        let heir = heir.ok_or_else(|| {
-            Error::new(Kind::Unavailable, "no other replica is ready to lead")
-                .with("partition", partition)
+        let max_latency = max_latency_for_move(&cluster.state());
+        let successor =
+            heirs(cluster, slice::from_ref(replica), max_latency).await.0.remove(&partition);
+        let successor = successor.ok_or_else(|| {
+            Error::new(
+                Kind::Unavailable,
+                "no other replica is ready to lead, or their disks are slow",
+            )
+            .with("partition", partition)
         })?;
-        replica.hand_over(heir).await?;
+        replica.hand_over(successor).await?;
         let rest = Instant::now() + REST;
         while group.leads() && Instant::now() < rest {
             group.changed(STEP).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::metadata::State;
 use crate::node::context::{ClusterView, Disk};
 use crate::node::host::Host;
 use crate::node::storage::space::Level;
@@ -28,7 +29,7 @@ const SLOW_LOG: Duration = Duration::from_millis(500);
 /// How many times as fast as a stalled disk that of the next leader must be.
 const FASTER: u32 = 4;
 /// The limit on the next leader's log writes when this node cannot go on leading.
-pub(super) const ANY_LOG: Duration = Duration::MAX;
+const ANY_LOG: Duration = Duration::MAX;
 /// Leaderships handed over in one go.
 const HANDOVERS: usize = 8;
 
@@ -92,6 +93,20 @@ pub(super) async fn heirs(
         (cluster.leader_backoff.lock().rank(other.node, preferred), Reverse(other.id))
     });
     (wanted.into_iter().map(|(partition, other)| (partition, other.id)).collect(), silent)
+}
+
+/// The limit on the next leader's log writes when a move takes the leader's replica. A move that waits uses up its nodes'
+/// capacity, so none waits while a replica has to be replaced.
+pub(super) fn max_latency_for_move(state: &State) -> Duration {
+    let mut replicas = state.table.iter().flat_map(|(_, placed)| &placed.replicas);
+    if replicas.all(|replica| state.stays(replica.node)) { SLOW_LOG } else { ANY_LOG }
+}
+
+/// Whether a node reports that its log is too slow for an optional transfer.
+pub(super) async fn has_slow_log(cluster: &ClusterView, node: NodeId) -> bool {
+    let timeout = cluster.timers.for_network(READY);
+    let answer = cluster.pool.node(node).call(message::Ping::default().into(), timeout).await;
+    matches!(answer, Ok(reply::Body::Pong(pong)) if Duration::from_millis(pong.log_latency_ms) > SLOW_LOG)
 }
 
 /// What others say of what they could lead.
@@ -258,4 +273,18 @@ async fn heir_of_map(cluster: &ClusterView, max_latency: Duration) -> Option<Rep
     others.retain(|other| able.contains(&other.id));
     let backoff = cluster.leader_backoff.lock();
     others.iter().max_by_key(|it| (backoff.rank(it.node, None), Reverse(it.id))).map(|it| it.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::rebalance::plan::tests::settled;
+
+    #[test]
+    fn a_move_waits_for_a_fast_disk_unless_a_replica_has_to_be_replaced() {
+        let mut state = settled(3, 1);
+        assert_eq!(max_latency_for_move(&state), SLOW_LOG);
+        state.members.values_mut().next().unwrap().dead = true;
+        assert_eq!(max_latency_for_move(&state), ANY_LOG);
+    }
 }

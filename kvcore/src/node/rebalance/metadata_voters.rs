@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use itertools::Itertools;
 
+use super::leadership::has_slow_log;
 use crate::metadata::{Member, State};
 use crate::node::context::ClusterView;
 use crate::types::{Bug, NodeId, ReplicaId, Result, planted};
@@ -150,6 +151,15 @@ pub(crate) async fn tend(cluster: &ClusterView, probation: &BTreeSet<NodeId>) ->
             let target =
                 voters.intersection(&now.voters).copied().filter(able).min_by_key(failed_recently);
             if let Some(target) = target {
+                let staying =
+                    |id| state.members.values().find(|it| it.metadata == id && it.stays());
+                let optional = !now.joint && now.voters.iter().all(|id| staying(*id).is_some());
+                if optional
+                    && let Some(next) = staying(target)
+                    && has_slow_log(cluster, next.node).await
+                {
+                    return Ok(());
+                }
                 return group.hand_over(target).await;
             }
             voters.insert(group.tag().replica);
