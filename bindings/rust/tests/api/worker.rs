@@ -15,11 +15,16 @@ async fn errors_panics_and_the_time_limit_fail_only_their_jobs() -> Result<()> {
     queue.put_many(["error", "early", "late", "hang", "fine"]).await?;
     let stop = &Notify::new();
     let handler = |job: Job| {
-        assert!(job.value() != "early", "before the future");
+        // `panic!` would print a backtrace, which can take longer than the time limit.
+        if job.value() == "early" {
+            std::panic::resume_unwind(Box::new("before the future"));
+        }
         async move {
             match &job.value()[..] {
                 b"error" => return Err("refused"),
-                b"late" => panic!("in attempt {}", job.attempts()),
+                b"late" => {
+                    std::panic::resume_unwind(Box::new(format!("in attempt {}", job.attempts())))
+                }
                 b"hang" => pending().await,
                 _ => stop.notify_one(),
             }
