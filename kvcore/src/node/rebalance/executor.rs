@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::leadership::{REST, STEP, Transfers, heirs, max_latency_for_move};
+use super::leadership::{REST, STEP, Transfers, max_latency_for_move, successors};
 use super::plan::is_balancing;
 use crate::metadata::{Change, Move, State};
 use crate::node::context::{ClusterView, Disk};
@@ -136,7 +136,7 @@ async fn advance(cluster: &ClusterView, replica: &Arc<Replica>, step: Move) -> R
         // The next leader finds the move as it is and does the rest.
         let max_latency = max_latency_for_move(&cluster.state());
         let successor =
-            heirs(cluster, slice::from_ref(replica), max_latency).await.0.remove(&partition);
+            successors(cluster, slice::from_ref(replica), max_latency).await.0.remove(&partition);
         let successor = successor.ok_or_else(|| {
             Error::new(
                 Kind::Unavailable,

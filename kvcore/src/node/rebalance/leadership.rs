@@ -67,7 +67,7 @@ impl Transfers {
 
 /// The next leader of each partition that has a candidate, and whether a node did not answer. A candidate is a voter that
 /// stays, has disk space and nearly all of the log, and confirms that it can lead.
-pub(super) async fn heirs(
+pub(super) async fn successors(
     cluster: &ClusterView,
     led: &[Arc<Replica>],
     max_latency: Duration,
@@ -158,10 +158,10 @@ async fn hand_away(
     resting.retain(|_, since| since.elapsed() < REST);
     let led: Vec<_> =
         led.iter().filter(|replica| !resting.contains_key(&replica.partition())).cloned().collect();
-    let (heirs, _) = heirs(cluster, &led, max_latency).await;
+    let (successors, _) = successors(cluster, &led, max_latency).await;
     for replica in &led {
         let partition = replica.partition();
-        let Some(target) = heirs.get(&partition) else { continue };
+        let Some(target) = successors.get(&partition) else { continue };
         resting.insert(partition, Instant::now());
         if let Err(error) = replica.group().hand_over(*target).await {
             tracing::debug!(%partition, %error, "leadership transfer failed");
@@ -236,9 +236,9 @@ pub(crate) async fn hand_over_all(cluster: &ClusterView, host: &Host) {
     loop {
         let led: Vec<_> =
             host.replicas().into_iter().filter(|replica| replica.group().leads()).collect();
-        let (heirs, silent) = heirs(cluster, &led, ANY_LOG).await;
+        let (successors, silent) = successors(cluster, &led, ANY_LOG).await;
         let handed = led.iter().filter_map(|replica| {
-            Some((replica.group().clone(), *heirs.get(&replica.partition())?))
+            Some((replica.group().clone(), *successors.get(&replica.partition())?))
         });
         let of_map = if metadata.leads() { heir_of_map(cluster, ANY_LOG).await } else { None };
         map |= of_map.is_some();
@@ -250,7 +250,7 @@ pub(crate) async fn hand_over_all(cluster: &ClusterView, host: &Host) {
         // Nobody else sees to it that the map is led again before this node is missed.
         let led_on = !map || metadata.leader().is_some_and(|(_, node)| node != cluster.node);
         // Who has not answered may do so the next time.
-        if (heirs.is_empty() && !silent && led_on) || Instant::now() >= deadline {
+        if (successors.is_empty() && !silent && led_on) || Instant::now() >= deadline {
             return;
         }
         tokio::time::sleep(STEP).await;
