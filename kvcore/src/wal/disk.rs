@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::types::os::{allocate, private_file};
+use crate::types::os::{allocate, inherit_owner, private_file};
 use crate::types::{Bug, planted};
 
 /// What the operating system counts a file's blocks in, in bytes.
@@ -133,7 +133,9 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(private_file().read(true).truncate(true).open(path)?))
+        let file = private_file().read(true).truncate(true).open(path)?;
+        inherit_owner(path);
+        Ok(Arc::new(file))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {

@@ -11,7 +11,7 @@ use super::identity::{self, Identity};
 use super::network;
 use super::space::{RESERVE, is_reserve};
 use crate::types::config::NodeOptions;
-use crate::types::os::{LockFile, PinnedPath, create_private_dir, private_file};
+use crate::types::os::{LockFile, PinnedPath, create_private_dir, inherit_owner, private_file};
 use crate::types::{Error, Kind, NodeId, Result};
 use crate::wal;
 
@@ -34,7 +34,23 @@ pub(crate) const SUBDIRECTORIES: [&str; 6] =
 /// A data directory that no other process uses as long as this lives.
 pub(crate) struct Directory {
     path: PathBuf,
+    writable: bool,
     _lock: LockFile,
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        if self.writable {
+            inherit_owners(&self.path);
+        }
+    }
+}
+
+/// Applies [`inherit_owner`] to the files that do not get it when they are created, above all RocksDB's.
+pub(super) fn inherit_owners(dir: &Path) {
+    for name in SUBDIRECTORIES.into_iter().chain([RESTORING, TLS_REQUIRED]) {
+        inherit_owner(&dir.join(name));
+    }
 }
 
 impl Directory {
@@ -47,10 +63,11 @@ impl Directory {
         let unusable = |error| unusable(error, path);
         check_collisions(path)?;
         let lock = LockFile::new(private_file().open(path.join(LOCK)).map_err(unusable)?);
+        inherit_owner(&path.join(LOCK));
         take(&lock, path)?;
         // What a crash has left there may have its name in memory only, as an identity that was just written.
         File::open(path).and_then(|dir| dir.sync_all()).map_err(unusable)?;
-        Ok(Directory { path: path.to_owned(), _lock: lock })
+        Ok(Directory { path: path.to_owned(), writable: true, _lock: lock })
     }
 
     /// Keeps processes from using the directory while it is looked at, without changing it. One that no
@@ -68,7 +85,7 @@ impl Directory {
             Ok(lock) => {
                 let lock = LockFile::new(lock);
                 take(&lock, path)?;
-                Ok(Some(Directory { path: path.to_owned(), _lock: lock }))
+                Ok(Some(Directory { path: path.to_owned(), writable: false, _lock: lock }))
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Error::from(error).with("data_dir", path.display())),
@@ -154,10 +171,16 @@ pub(crate) fn revocations_file(dir: &Path) -> Result<PathBuf> {
 }
 
 pub(super) fn unusable(error: std::io::Error, path: &Path) -> Error {
+    let message = match error.kind() {
+        std::io::ErrorKind::PermissionDenied => {
+            "the data directory cannot be used; run as its owner, or give it to this user with `chown -R`"
+        }
+        _ => "the data directory cannot be used",
+    };
     let error = Error::from(error);
     match error.kind() {
         Kind::StorageFull => error,
-        _ => Error::new(Kind::InvalidArgument, "the data directory cannot be used").because(error),
+        _ => Error::new(Kind::InvalidArgument, message).because(error),
     }
     .with("data_dir", path.display())
 }

@@ -100,6 +100,7 @@ impl Storage {
                     Wal::open(&dir.join(LOG), wal_options(config, &log_sequence, &sync_seconds))?;
                 // Before the node is a member of anything: see `check`.
                 wal.establish()?;
+                directory::inherit_owners(dir);
                 (Logs::Disk(wal), engine)
             }
         };

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use super::Storage;
 use crate::types::config::StorageConfig;
-use crate::types::os::{allocate, private_file};
+use crate::types::os::{allocate, inherit_owner, private_file};
 use crate::types::{Error, Kind, Result};
 
 /// The file of what is held back.
@@ -209,6 +209,7 @@ impl Reserve {
             if free > low {
                 if held > self.wanted && is_reserve(&self.path) {
                     private_file().open(&self.path)?.set_len(self.wanted)?;
+                    inherit_owner(&self.path);
                 }
                 return Ok(Level::Plenty);
             }
@@ -240,6 +241,7 @@ impl Reserve {
             return Ok(true);
         }
         let file = private_file().open(&self.path).map_err(at_path)?;
+        inherit_owner(&self.path);
         match allocate(&file, self.wanted) {
             Ok(true) if held(&self.path)? >= self.wanted => Ok(true),
             // Copy-on-write file systems may report success and leave the file sparse.

@@ -5,11 +5,12 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use super::ownership::{copy_owner, inherit_owner};
 use crate::types::{Error, Kind, Result};
 
 /// Creates a directory that only its owner can enter.
 pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
-    DirBuilder::new().mode(0o700).create(path)
+    DirBuilder::new().mode(0o700).create(path).map(|()| inherit_owner(path))
 }
 
 /// Options that open a file for writing, and create it for its owner alone if it is missing.
@@ -19,7 +20,7 @@ pub(crate) fn private_file() -> OpenOptions {
     options
 }
 
-/// Replaces a file atomically and durably, through `STEM.new`. An existing file keeps its mode.
+/// Replaces a file atomically and durably, through `STEM.new`. An existing file keeps its mode, and its owner if root replaces it.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
     let mut file = private_file().truncate(true).open(&temporary)?;
@@ -28,6 +29,8 @@ pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     {
         file.set_permissions(old.permissions())?;
     }
+    copy_owner(path.file_name().unwrap_or_default(), &temporary);
+    inherit_owner(&temporary);
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;

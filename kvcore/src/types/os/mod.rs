@@ -2,6 +2,7 @@
 //!
 //! - `files` creates private files, replaces files atomically, and detects a directory that was moved.
 //! - `inheritance` keeps locks and sockets out of forked children.
+//! - `ownership` gives the files that root creates to the owner of their directory.
 //! - `platform` holds the calls that differ between operating systems.
 //! - `resources` reads the limits on memory and file descriptors, and CPU times.
 //! - `warning` writes warnings to the log or to stderr.
@@ -10,12 +11,14 @@
 
 mod files;
 mod inheritance;
+mod ownership;
 mod platform;
 mod resources;
 mod warning;
 
 pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_file};
 pub(crate) use inheritance::{LockFile, NotInherited};
+pub(crate) use ownership::inherit_owner;
 pub(crate) use platform::{allocate, boot_id, boot_time, host_name, process_name, thread_id};
 pub(crate) use resources::{
     cgroup_memory, descriptor_limit, idle_time, reserved_descriptors, runnable_time,

@@ -1,0 +1,71 @@
+//! Gives what root creates to the owner of the directory that holds it, so that a command run with `sudo` does not lock a
+//! service out of its files.
+//!
+//! That owner can replace any entry at any time. So changes go through descriptors, never follow a symbolic or hard link,
+//! and skip files that are older than this process's own.
+//! Errors are ignored, as on a file system without owners: the process can use its own files either way.
+
+use std::ffi::OsStr;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::sync::OnceLock;
+
+use rustix::fs::{
+    AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchown, fstat, open, openat, statat,
+};
+use rustix::io::Result;
+use rustix::time::{ClockId, clock_gettime};
+
+/// More levels than a data directory has.
+const DEPTH: usize = 4;
+/// How much older than the first call its file may be.
+const SLACK_SECONDS: i64 = 10;
+const READ: OFlags = OFlags::RDONLY.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK);
+
+/// Applies to a file or directory, and to everything below it. Does nothing unless this process is root.
+pub(crate) fn inherit_owner(path: &Path) {
+    copy_owner(OsStr::new("."), path);
+}
+
+/// The same with the owner of another entry of the directory.
+pub(super) fn copy_owner(from: &OsStr, path: &Path) {
+    if rustix::process::geteuid().is_root()
+        && let (Some(parent), Some(name)) = (path.parent(), path.file_name())
+    {
+        let parent = open(Path::new(".").join(parent), READ | OFlags::DIRECTORY, Mode::empty());
+        parent.and_then(|parent| copy(&parent, from, name, DEPTH)).unwrap_or(());
+    }
+}
+
+fn copy(parent: &OwnedFd, from: &OsStr, name: &OsStr, depth: usize) -> Result<()> {
+    static BEGAN: OnceLock<i64> = OnceLock::new();
+    let owner = statat(parent, from, AtFlags::SYMLINK_NOFOLLOW)?;
+    let began = *BEGAN.get_or_init(|| clock_gettime(ClockId::Realtime).tv_sec - SLACK_SECONDS);
+    let kind = |it: &Stat| FileType::from_raw_mode(it.st_mode);
+    let changes = |it: &Stat| {
+        let has_one_name = kind(it).is_dir() || kind(it).is_file() && it.st_nlink == 1;
+        it.st_uid == 0
+            && owner.st_uid != 0
+            && has_one_name
+            && i128::from(it.st_mtime) >= began.into()
+    };
+    let listed = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    if !changes(&listed) && !kind(&listed).is_dir() {
+        return Ok(());
+    }
+    let entry = openat(parent, name, READ | OFlags::NOFOLLOW, Mode::empty())?;
+    let opened = fstat(&entry)?;
+    if changes(&opened) {
+        fchown(&entry, Some(Uid::from_raw(owner.st_uid)), Some(Gid::from_raw(owner.st_gid)))?;
+    }
+    if kind(&opened).is_dir() && depth > 0 {
+        for child in Dir::read_from(entry.as_fd())?.map_while(Result::ok) {
+            let name = child.file_name().to_bytes();
+            if !matches!(name, b"." | b".." | b"lost+found") {
+                copy(&entry, OsStr::new("."), OsStr::from_bytes(name), depth - 1).unwrap_or(());
+            }
+        }
+    }
+    Ok(())
+}
