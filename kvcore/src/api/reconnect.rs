@@ -8,7 +8,7 @@ use super::execution::runtime::{Runtime, enter};
 use super::process::system;
 use super::shared;
 use crate::client::RouterSeed;
-use crate::node::with_recorded_settings;
+use crate::node::{SharedFile, with_recorded_settings};
 use crate::rpc::{Certificates, Identity, Pool, Security};
 use crate::types::config::{Credentials, NodeOptions};
 use crate::types::{Error, Kind, Result};
@@ -29,17 +29,20 @@ pub(super) enum Target {
 impl Target {
     fn security(&self) -> Result<Security> {
         let recorded;
-        let (tls, token, same_user_server) = match self {
-            Target::Cluster(credentials) => (&credentials.tls, credentials.token.as_ref(), false),
+        let (tls, token, same_user_server, dir) = match self {
+            Target::Cluster(credentials) => {
+                (&credentials.tls, credentials.token.as_ref(), false, None)
+            }
             Target::SharedStore(options) => {
                 recorded = with_recorded_settings(NodeOptions::clone(options))?;
-                (&recorded.tls, None, recorded.same_user_only)
+                (&recorded.tls, None, recorded.same_user_only, recorded.data_dir.as_deref())
             }
         };
         Ok(Security {
             tls: tls.is_enabled().then(|| Certificates::read(tls.clone(), None)).transpose()?,
             token: token.map(|token| token.trim().into()),
             same_user_server,
+            host_keys: dir.map(SharedFile::keys),
             ..Security::default()
         })
     }

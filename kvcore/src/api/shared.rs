@@ -19,7 +19,7 @@ use super::process::system;
 use super::reconnect::Target;
 use super::standby::{Hosts, POLL, start_participant};
 use crate::client::Router;
-use crate::node::with_recorded_settings;
+use crate::node::{SharedFile, with_recorded_settings};
 use crate::raft::blocking;
 use crate::rpc::{Certificates, Identity, Pool, Security};
 use crate::types::config::NodeOptions;
@@ -79,6 +79,7 @@ async fn connect(options: NodeOptions, mut hosts: Hosts) -> Result<(Pool, Router
         tls: Certificates::load(&options.tls, None).await?,
         // Another user could take the port of a host that has died.
         same_user_server: options.same_user_only,
+        host_keys: options.data_dir.as_deref().map(SharedFile::keys),
         ..Security::default()
     };
     // Later than the node's own timeout, whose error says more.

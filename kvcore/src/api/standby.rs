@@ -125,6 +125,7 @@ impl Standby {
         if self.users.note() == Some(Note::Drained) {
             self.users.set_note(None);
         }
+        let with_key = with_recorded_settings(self.options.clone())?.same_user_only;
         let starting = Node::launch(self.options.clone(), false);
         while !starting.is_ready_within(POLL)? {
             if self.stops_within(Duration::ZERO) {
@@ -133,7 +134,7 @@ impl Standby {
         }
         let node = starting.wait()?;
         self.counted = self.options.has_network_settings();
-        let hosted = self.hosted.provide(node.local(), || self.host(&node));
+        let hosted = self.hosted.provide(node.local(), || self.host(&node, with_key));
         let closed = if hosted.is_ok() && self.closes_last() {
             self.drain(&node, Duration::MAX)
         } else {
@@ -154,13 +155,18 @@ impl Standby {
             || (self.users.is_unused() && !(takes_over && ephemeral()))
     }
 
-    fn host(&self, node: &Node) -> Result<()> {
+    fn host(&self, node: &Node, with_key: bool) -> Result<()> {
         let host = SharedHost { cluster: node.cluster(), node: node.id(), address: node.address() };
         self.users.set_note(None);
-        self.file.publish(&host)?;
+        self.file.publish(&host, with_key)?;
         tracing::info!(address = host.address, "this process hosts the shared store");
         self.announce(host);
+        let departed = node.departed();
         while !self.stops_within(HOST_POLL) {
+            if departed.is_ready_within(Duration::ZERO)? {
+                // Each participant then gets the lock in turn, and learns the cause.
+                self.file.check_in_place()?;
+            }
             if self.counted {
                 self.users.enter();
             } else if !self.users.is_unused() {

@@ -65,4 +65,4 @@ pub use link::handshake::{Identity, Probed};
 pub use pool::Pool;
 pub use pool::incarnations::{Incarnations, PeerRecord, Rejection};
 pub use pool::peer::Peer;
-pub use security::{Certificates, Security};
+pub use security::{Certificates, HostKey, HostKeys, Security};

@@ -78,6 +78,24 @@ fn calls_name_the_cause_of_a_failed_takeover() {
 }
 
 #[test]
+fn calls_name_a_directory_that_is_gone_until_it_is_back() {
+    let parent = tempfile::tempdir().unwrap();
+    let [dir, moved] = ["store", "moved"].map(|name| parent.path().join(name));
+    let clients = [open(&dir), open(&dir)];
+    assert_eq!(clients.each_ref().map(increment), [1, 2]);
+    std::fs::rename(&dir, &moved).unwrap();
+    for client in &clients {
+        eventually("the error names the directory", || {
+            let short = CallOptions { timeout: Some(Duration::from_millis(300)), ..long() };
+            let error = client.get("counter".into(), short).wait().err().map(|it| it.to_string());
+            error.is_some_and(|it| it.contains("was removed") && it.contains("store/distkv-shared"))
+        });
+    }
+    std::fs::rename(&moved, &dir).unwrap();
+    assert_eq!(clients.each_ref().map(increment), [3, 4]);
+}
+
+#[test]
 fn shared_and_exclusive_opens_refuse_each_other() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_with(options(dir.path())).wait().unwrap();

@@ -10,6 +10,7 @@ use crate::node::service::dispatch::Handlers;
 use crate::node::service::gateway::Front;
 use crate::node::storage::directory::revocations_file;
 use crate::node::storage::identity::Identity;
+use crate::node::storage::sharing::SharedFile;
 use crate::raft::blocking;
 use crate::rpc::{self, Certificates, Pool, Security};
 use crate::types::config::{NodeOptions, listen_address};
@@ -44,6 +45,11 @@ pub(super) async fn listen(
         tls: Certificates::load_remembering(&config.tls, Some(&address), remembered).await?,
         allow_plaintext: config.allow_plaintext,
         same_user_only: config.same_user_only,
+        host_keys: config
+            .data_dir
+            .as_deref()
+            .filter(|_| config.same_user_only)
+            .map(SharedFile::keys),
         ..Security::default()
     };
     if let Some(warning) = exposure(config, bound) {

@@ -4,13 +4,15 @@
 //! the lock when that process ends. The directory's own lock still guards the data, so this file only has to find the
 //! host: it is not synced, and a record that does not parse counts as none.
 
-use std::fs::TryLockError;
+use std::fs::{File, TryLockError};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::directory::{create, unusable};
 use super::identity::Identity;
-use crate::types::os::{LockFile, PinnedPath, private_file};
+use crate::rpc::{HostKey, HostKeys};
+use crate::types::os::{LockFile, PinnedPath, inherit_owner, private_file};
 use crate::types::{ClusterId, Error, Kind, NodeId, Result};
 
 const NAME: &str = "distkv-shared";
@@ -49,8 +51,7 @@ impl SharedFile {
         let dir = create(dir)?;
         let (path, unusable) = (dir.join(NAME), |error| unusable(error, &dir));
         let file = open_own(&dir, NAME)?;
-        let found = file.metadata().map_err(unusable)?;
-        let header = format!("{MAGIC} {} {}", found.dev(), found.ino());
+        let header = header(&file).map_err(unusable)?;
         let pinned = PinnedPath::open(&path).map_err(unusable)?;
         Ok(SharedFile { dir, file, pinned, header })
     }
@@ -72,10 +73,16 @@ impl SharedFile {
     /// [`release`](SharedFile::release) then.
     pub(crate) fn try_acquire(&self) -> Result<bool> {
         match self.file.try_lock() {
-            Ok(()) => self.pinned.check().and_then(|()| self.write("")).map(|()| true),
+            Ok(()) => self.check_in_place().and_then(|()| self.write("")).map(|()| true),
             Err(TryLockError::WouldBlock) => Ok(false),
             Err(TryLockError::Error(error)) => Err(unusable(error, &self.dir)),
         }
+    }
+
+    /// # Errors
+    /// `Corruption` if the directory was removed or replaced.
+    pub(crate) fn check_in_place(&self) -> Result<()> {
+        self.pinned.check()
     }
 
     /// Lets another participant host the node.
@@ -83,19 +90,31 @@ impl SharedFile {
         drop(self.file.unlock());
     }
 
-    /// Tells the other participants where the node is.
+    /// Tells the other participants where the node is. `with_key` adds a new key, unless other users may open the file.
     ///
     /// # Errors
     /// As [`open`](SharedFile::open).
-    pub(crate) fn publish(&self, host: &SharedHost) -> Result<()> {
-        self.write(&format!(" {:x} {:x} {} ", host.cluster.0, host.node.0, host.address))
+    pub(crate) fn publish(&self, host: &SharedHost, with_key: bool) -> Result<()> {
+        let mut record = format!(" {:x} {:x} {} ", host.cluster.0, host.node.0, host.address);
+        if with_key && is_private(&self.file) {
+            record += &format!("{:x} ", HostKey::generate()?.0);
+        }
+        self.write(&record)
     }
 
     /// The host that was published last. It may have ended since.
     pub(crate) fn host(&self) -> Option<SharedHost> {
-        let mut record = [0; RECORD];
-        self.file.read_exact_at(&mut record, 0).ok()?;
-        parse(std::str::from_utf8(&record).ok()?.strip_prefix(&self.header)?)
+        read(&self.file, &self.header).map(|(host, _)| host)
+    }
+
+    /// Reads a directory's current key for each connection.
+    pub(crate) fn keys(dir: &Path) -> HostKeys {
+        let path = dir.join(NAME);
+        Arc::new(move |address| {
+            let file = File::open(&path).ok().filter(is_private)?;
+            let (host, key) = read(&file, &header(&file).ok()?)?;
+            key.filter(|_| address.is_none_or(|address| address == host.address))
+        })
     }
 
     fn write(&self, host: &str) -> Result<()> {
@@ -115,20 +134,38 @@ pub(super) fn open_own(dir: &Path, name: &str) -> Result<LockFile> {
         let cause = "the data directory holds a file that distkv did not create, under a name that it needs; move the file";
         return Err(Error::new(Kind::InvalidArgument, cause).with("file", path.display()));
     }
+    inherit_owner(&path);
     Ok(file)
 }
 
-fn parse(host: &str) -> Option<SharedHost> {
+fn is_private(file: &File) -> bool {
+    file.metadata().is_ok_and(|found| found.mode() & 0o077 == 0)
+}
+
+fn header(file: &File) -> std::io::Result<String> {
+    file.metadata().map(|found| format!("{MAGIC} {} {}", found.dev(), found.ino()))
+}
+
+fn read(file: &File, header: &str) -> Option<(SharedHost, Option<HostKey>)> {
+    let mut record = [0; RECORD];
+    file.read_exact_at(&mut record, 0).ok()?;
+    parse(std::str::from_utf8(&record).ok()?.strip_prefix(header)?)
+}
+
+fn parse(host: &str) -> Option<(SharedHost, Option<HostKey>)> {
     let mut fields = host.strip_prefix(' ')?.split_whitespace();
-    Some(SharedHost {
+    let host = SharedHost {
         cluster: ClusterId(u128::from_str_radix(fields.next()?, 16).ok()?),
         node: NodeId(u64::from_str_radix(fields.next()?, 16).ok()?),
         address: fields.next()?.to_owned(),
-    })
+    };
+    Some((host, fields.next().and_then(|key| u128::from_str_radix(key, 16).ok()).map(HostKey)))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use proptest::prelude::*;
     use proptest::test_runner::RngSeed;
 
@@ -144,7 +181,7 @@ mod tests {
         let [first, second] = [(); 2].map(|()| SharedFile::open(&dir.path().join("new")).unwrap());
         assert!(first.try_acquire().unwrap() && !second.try_acquire().unwrap());
         assert_eq!(second.host(), None);
-        first.publish(&host()).unwrap();
+        first.publish(&host(), true).unwrap();
         assert_eq!(second.host(), Some(host()));
         drop(first);
         assert!(second.try_acquire().unwrap());
@@ -155,11 +192,25 @@ mod tests {
     fn a_copy_does_not_lead_to_the_original_and_a_removed_directory_is_not_hosted() {
         let [original, copy] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let file = SharedFile::open(original.path()).unwrap();
-        file.publish(&host()).unwrap();
+        file.publish(&host(), true).unwrap();
         std::fs::copy(original.path().join(NAME), copy.path().join(NAME)).unwrap();
         assert_eq!(SharedFile::open(copy.path()).unwrap().host(), None);
         drop(original);
         assert_eq!(file.try_acquire().unwrap_err().kind(), Kind::Corruption);
+    }
+
+    #[test]
+    fn a_key_is_only_for_its_host_and_needs_a_private_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, keys) = (SharedFile::open(dir.path()).unwrap(), SharedFile::keys(dir.path()));
+        file.publish(&host(), true).unwrap();
+        assert!(keys(Some(&host().address)).is_some() && keys(Some("[::1]:1")).is_none());
+        let chmod = |mode| file.file.set_permissions(PermissionsExt::from_mode(mode)).unwrap();
+        chmod(0o644);
+        assert!(keys(None).is_none());
+        file.publish(&host(), true).unwrap();
+        chmod(0o600);
+        assert!(keys(None).is_none());
     }
 
     #[test]

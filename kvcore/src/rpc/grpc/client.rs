@@ -49,8 +49,17 @@ pub(in crate::rpc) async fn dial(
             Ok(Socket::new(tcp))
         }
     };
-    let (stream, remote) = security.connect(address, connect).await?;
+    let (mut stream, remote) = security.connect(address, connect).await?;
     let (principal, encrypted) = (remote.principal(None)?, remote.is_encrypted());
+    let mut unverified = ends.into_inner().filter(|_| !encrypted);
+    if let Some(ends) = unverified
+        && security
+            .authenticate_host(&mut stream, address, ends)
+            .await
+            .map_err(|error| unavailable(&error))?
+    {
+        unverified = None;
+    }
     let (mut requests, connection) = Builder::new(TokioExecutor::new())
         .timer(Pings { activity, accepted: false })
         .keep_alive_interval(PING)
@@ -76,7 +85,7 @@ pub(in crate::rpc) async fn dial(
     }
     let request = request.body(body).map_err(|error| unavailable(&error))?;
     let body = call(&mut requests, request).await?;
-    security.check_server(ends.into_inner().filter(|_| !encrypted)).await?;
+    security.check_server(unverified).await?;
     let incoming = framing::packets(body);
     Ok((
         outgoing,

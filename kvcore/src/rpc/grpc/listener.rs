@@ -143,7 +143,7 @@ impl Acceptor {
         let (security, registered) = (&self.transport.security, self.transport.accepted.add(peer));
         let (bell, mut http) = (connection.bell(), self.http.clone());
         http.timer(Pings { activity: connection.activity(), accepted: true });
-        let first_byte = if security.tls.is_some() { connection.first_byte().await? } else { 0 };
+        let first_byte = if security.is_restricted() { connection.first_byte().await? } else { 0 };
         let (stream, remote) = security.accept(connection, first_byte, local, peer).await?;
         let _plaintext = (!remote.is_encrypted()).then(|| self.transport.plaintext.clone());
         let (checks, source) =

@@ -3,13 +3,14 @@
 //! - `certificates` loads and reloads the PEM files; `verifier` checks a peer's chain against them.
 //! - `pem` reads the files, and `identities` maps SANs to users.
 //! - `crl` parses revocation lists, `revocation` applies them, and `remembered` saves them for a restart.
-//! - `os_user` finds the owner of a loopback connection.
+//! - `host_key` authenticates the processes of a shared store. For other local clients, `os_user` finds the socket's owner.
 //!
 //! Invariants: the server of a TLS connection has a node certificate for the dialed host; a token is neither sent nor
 //! accepted without TLS; a connection ends once its peer's certificate expires or is revoked, or its CA is no longer trusted.
 
 mod certificates;
 mod crl;
+mod host_key;
 mod identities;
 mod os_user;
 mod pem;
@@ -26,6 +27,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
 
 pub use self::certificates::Certificates;
+pub use self::host_key::{HostKey, HostKeys};
 use crate::types::access::{Principal, TokenHash};
 use crate::types::{Error, Kind, Result};
 
@@ -43,9 +45,11 @@ pub struct Security {
     pub same_user_only: bool,
     /// Whether plaintext is sent only to processes of this OS user.
     pub same_user_server: bool,
+    /// For a process that may belong to a shared store.
+    pub host_keys: Option<HostKeys>,
     /// A client's token.
     pub token: Option<Arc<str>>,
-    /// Held while an OS user is looked up, so that connections occupy one blocking thread at most.
+    /// Held while an OS user or a key is looked up, so that connections occupy one blocking thread at most.
     pub lookup: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -70,7 +74,7 @@ impl Security {
     /// Identifies the client of an accepted connection. One that fails is served all the same, with refusals that say why.
     pub(super) async fn accept(
         &self,
-        stream: impl Stream,
+        mut stream: impl Stream,
         first_byte: u8,
         local: SocketAddr,
         peer: SocketAddr,
@@ -85,6 +89,11 @@ impl Security {
             }
             Some(_) if !self.allow_plaintext => {
                 Err(unauthenticated("the node requires TLS; connect with tls_dir (--tls-dir)"))
+            }
+            _ if first_byte == host_key::MARKER => {
+                let key = self.host_key(None).await.ok_or(io::ErrorKind::PermissionDenied)?;
+                key.accept(&mut stream, (peer, local)).await?;
+                Ok(Principal::Trusted)
             }
             _ if self.same_user_only
                 && !os_user::is_same(self.lookup.clone(), local, peer).await =>
@@ -150,6 +159,26 @@ impl Security {
 }
 
 impl Security {
+    async fn host_key(&self, address: Option<String>) -> Option<HostKey> {
+        let (read, permit) = (self.host_keys.clone()?, self.lookup.clone().lock_owned().await);
+        let reading = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            read(address.as_deref())
+        });
+        reading.await.ok()?
+    }
+
+    /// Authenticates both sides of a plaintext connection to the host of a shared store. False if there is no key for it.
+    pub(super) async fn authenticate_host(
+        &self,
+        stream: &mut impl Stream,
+        address: &str,
+        ends: (SocketAddr, SocketAddr),
+    ) -> io::Result<bool> {
+        let Some(key) = self.host_key(Some(address.into())).await else { return Ok(false) };
+        key.connect(stream, ends).await.map(|()| true)
+    }
+
     /// Checks the owner of a plaintext server that has accepted the connection between these addresses.
     pub(super) async fn check_server(&self, ends: Option<(SocketAddr, SocketAddr)>) -> Result<()> {
         let Some((local, peer)) = ends.filter(|_| self.same_user_server) else { return Ok(()) };
