@@ -13,9 +13,9 @@ import time
 import traceback
 from collections.abc import Callable
 
-from . import _gevent, _native
+from . import _gevent, _native, _uwsgi
 
-# The pause between polls grows from the first to the second while there are no records.
+# A greenlet's pause between polls grows from the first to the second while there are no records.
 _POLL_SECONDS = 0.1
 _IDLE_POLL_SECONDS = 1.0
 _FLUSH_SECONDS = 2.0
@@ -65,9 +65,15 @@ class _Forwarder:
         while (taken := _native.take_logs(_debug_enabled())) is not None:
             if wanted := _wanted(taken):
                 self._deliver_on_a_thread(wanted)
-            if not taken:
-                self._wake.acquire(timeout=pause)
-            pause = _POLL_SECONDS if taken else min(1.2 * pause, _IDLE_POLL_SECONDS)
+            if taken:
+                pause = _POLL_SECONDS
+                continue
+            self._wake.acquire(timeout=pause)
+            if self._library == "_thread":
+                # Without records the thread then does not take the GIL, which is unsafe while a server forks from C.
+                _native.wait_for_logs()
+            else:
+                pause = min(1.2 * pause, _IDLE_POLL_SECONDS)
         self._ended = True
 
     def _deliver_on_a_thread(self, records: list[_Record]) -> None:
@@ -150,6 +156,10 @@ _forwarder: _Forwarder | None = None
 def start() -> None:
     """Starts polling. The extension module calls this when nothing polls and a node or client is being opened."""
     global _forwarder
+    if _uwsgi.forks_workers():
+        with contextlib.suppress(OSError):  # the store works without logs
+            _native.print_logs(logging.getLogger("distkv.audit").isEnabledFor(logging.INFO))
+        return
     _forwarder = _Forwarder()
     try:
         _thread.start_new_thread(_forwarder.run, ())

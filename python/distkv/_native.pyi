@@ -63,12 +63,14 @@ __all__ = [
     "end_logs",
     "logs_draining",
     "open",
+    "print_logs",
     "restore",
     "run",
     "take_logs",
     "timeout_seconds",
     "to_bytes",
     "verify_backup",
+    "wait_for_logs",
     "warn_of_deleting",
 ]
 
@@ -168,6 +170,14 @@ def logs_draining() -> bool:
 
 def end_logs() -> bool:
     """Lets the polling thread end whatever is still open. Returns whether it runs."""
+
+def wait_for_logs() -> None:
+    """Waits without the GIL for a record, or for the end of the last source. A debug record counts, because the program may
+    have changed its log level meanwhile.
+    """
+
+def print_logs(also_info: bool) -> None:
+    """For the rest of this process, writes warnings to stderr from a thread that never takes the GIL."""
 
 def timeout_seconds(given: Duration | None) -> float | None:
     """Converts a `timeout` to seconds, for the waits that `distkv.aio` limits itself."""

@@ -47,7 +47,10 @@ pub fn raise<T>(py: Python<'_>, result: Result<T>) -> PyResult<T> {
 /// Runs the body of a call; a panic in it becomes `InternalError`.
 pub fn guard<T>(py: Python<'_>, body: impl FnOnce() -> PyResult<T>) -> PyResult<T> {
     // What a panic leaves half done is behind the core's own locks, and it answers for that itself.
-    crate::thread_exit::protected(|| catch_unwind(AssertUnwindSafe(body))).unwrap_or_else(|panic| {
+    let call = || catch_unwind(AssertUnwindSafe(body));
+    #[cfg(target_env = "gnu")]
+    let call = || crate::thread_exit::protected(call);
+    call().unwrap_or_else(|panic| {
         let error = Error::internal("distkv panicked").with("panic", said(panic.as_ref()));
         Err(exception(py, &error))
     })

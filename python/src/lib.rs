@@ -29,6 +29,7 @@ mod errors;
 mod expiry;
 mod gevent;
 mod handle;
+mod interpreter;
 mod job;
 mod lease;
 mod lock;
@@ -42,6 +43,7 @@ mod program;
 mod ring;
 mod scan;
 mod settings;
+#[cfg(target_env = "gnu")]
 mod thread_exit;
 mod transaction;
 mod update;
@@ -57,6 +59,7 @@ use errors::guard;
 
 #[pymodule]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    interpreter::check(module.py())?;
     module.add("__version__", api::VERSION)?;
     module.add("KINDS", errors::table(module.py())?)?;
     module.add("NODE_SETTINGS", settings::table(SettingScope::Node))?;
@@ -82,6 +85,8 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(backup::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(handle::close_all, module)?)?;
     module.add_function(wrap_pyfunction!(logs::take_logs, module)?)?;
+    module.add_function(wrap_pyfunction!(logs::wait_for_logs, module)?)?;
+    module.add_function(wrap_pyfunction!(logs::print_logs, module)?)?;
     module.add_function(wrap_pyfunction!(logs::logs_draining, module)?)?;
     module.add_function(wrap_pyfunction!(logs::end_logs, module)?)?;
     module.add_function(wrap_pyfunction!(program::run, module)?)?;

@@ -1,7 +1,10 @@
 //! Hands the core's log records to `distkv._logs`, which passes them to `logging`.
 //!
-//! Nothing here waits for a record: under gevent the caller is a greenlet, and waiting would stop the whole program.
+//! Only `wait_for_logs` waits for a record. A greenlet must not call it, since that would stop the whole program.
 
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use kvcore::api::{LogLevel, LogRecord, Logs, Process};
@@ -15,7 +18,9 @@ static SUBSCRIPTION: Mutex<Option<Subscription>> = Mutex::new(None);
 
 struct Subscription {
     process: Process,
-    logs: Logs,
+    logs: Arc<Logs>,
+    /// The record that ended a wait.
+    first: Option<LogRecord>,
     /// Each [`Source`] holds a clone.
     sources: Arc<()>,
     /// Whether a Python thread polls for records.
@@ -30,12 +35,19 @@ impl Subscription {
 
 /// Held for a node or client, from the start of its opening until it is closed. Polling ends after the last one.
 pub struct Source {
-    _counted: Option<Arc<()>>,
+    counted: Option<Arc<()>>,
 }
 
 impl Source {
     pub fn new() -> Source {
-        Source { _counted: current(|subscription| subscription.sources.clone()) }
+        Source { counted: current(|subscription| subscription.sources.clone()) }
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.counted = None;
+        Logs::interrupt();
     }
 }
 
@@ -54,7 +66,13 @@ pub fn start(py: Python<'_>) -> PyResult<Source> {
         && let Ok(logs) = Logs::subscribe(LogLevel::Debug)
     {
         let process = Process::current();
-        let subscription = Subscription { process, logs, sources: Arc::default(), polled: false };
+        let subscription = Subscription {
+            process,
+            logs: logs.into(),
+            first: None,
+            sources: Arc::default(),
+            polled: false,
+        };
         // A queue inherited through a fork may be half written, so it is not dropped.
         std::mem::forget(SUBSCRIPTION.lock().replace(subscription));
     }
@@ -92,6 +110,7 @@ pub fn logs_draining() -> bool {
 pub fn end_logs() -> bool {
     let polled = current(|subscription| {
         subscription.sources = Arc::default();
+        Logs::interrupt();
         subscription.polled
     });
     polled == Some(true)
@@ -105,13 +124,47 @@ pub fn take_logs(py: Python<'_>, debug: bool) -> PyResult<Option<Vec<(String, u8
         Logs::set_level(if debug { LogLevel::Debug } else { LogLevel::Info });
         let queued = current(|subscription| {
             let has_sources = subscription.has_sources();
-            let queued = subscription.logs.take_queued();
+            let first = subscription.first.take().into_iter();
+            let queued = Vec::from_iter(first.chain(subscription.logs.take_queued()));
             subscription.polled = has_sources || !queued.is_empty();
             subscription.polled.then_some(queued)
         });
         let fields =
             |record: LogRecord| (record.logger, python_level(record.level), record.message);
         Ok(queued.flatten().map(|queued| queued.into_iter().map(fields).collect()))
+    })
+}
+
+/// Waits without the GIL for a record, or for the end of the last source. A debug record counts, because the program may
+/// have changed its log level meanwhile.
+#[pyfunction]
+pub fn wait_for_logs(py: Python<'_>) -> PyResult<()> {
+    guard(py, || {
+        if let Some(logs) = current(|it| it.has_sources().then(|| it.logs.clone())).flatten() {
+            Logs::set_level(LogLevel::Debug);
+            let first = py.detach(|| logs.next());
+            current(|subscription| subscription.first = first);
+        }
+        Ok(())
+    })
+}
+
+/// For the rest of this process, writes warnings to stderr from a thread that never takes the GIL.
+#[pyfunction]
+pub fn print_logs(py: Python<'_>, also_info: bool) -> PyResult<()> {
+    guard(py, || {
+        let Some(logs) = current(|it| it.logs.clone()) else { return Ok(()) };
+        Logs::set_level(if also_info { LogLevel::Info } else { LogLevel::Warn });
+        // A forked child could inherit the lock of `stderr()`.
+        let mut stderr = File::from(std::io::stderr().as_fd().try_clone_to_owned()?);
+        std::thread::Builder::new().name("distkv-logs".into()).spawn(move || {
+            // This process never ends its subscription, so `None` is an interrupt.
+            for record in std::iter::repeat_with(|| logs.next()).flatten() {
+                let line = format!("{}: {}\n", record.logger, record.message);
+                drop(stderr.write_all(line.as_bytes()));
+            }
+        })?;
+        Ok(())
     })
 }
 

@@ -5,6 +5,7 @@
 //! register a cleanup handler that blocks the thread until the process ends, as CPython 3.14 does itself.
 //!
 //! glibc runs a handler once unwinding has passed its buffer. Ours is on the heap, so it runs before any frame is unwound.
+//! Other C libraries end a thread without unwinding.
 
 #![allow(unsafe_code, reason = "registers a thread cleanup handler with the C library")]
 

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import ParamSpec, TypeVar
 
 import distkv
+from distkv import _uwsgi
 
 from ._member import wait_while
 from ._namespace import Namespace
@@ -94,6 +95,8 @@ class _Probe:
 
     def start(self) -> "_Probe":
         """Starts the thread, unless the store has a probe. Returns the store's probe."""
+        if _uwsgi.forks_workers():
+            return self
         if (current := _probes.setdefault(self._store, self)) is self:
             try:
                 threading.Thread(target=self._run, name="distkv-probe", daemon=True).start()

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 import distkv
-from distkv import _sigterm
+from distkv import _sigterm, _uwsgi
 
 from ._member import Starter, is_member
 
@@ -61,6 +61,9 @@ class Namespace:
     def _start_member(self) -> bool:
         """Starts the location's member, if it has one. Returns whether this call was the one to do so."""
         if not is_member(self._location) or self._identity in _clients:
+            return False
+        if _uwsgi.forks_workers():
+            _uwsgi.in_each_worker(self._start_member)
             return False
         starter = Starter(self._connect)
         if _starters.setdefault((os.getpid(), self._identity), starter) is not starter:

@@ -27,7 +27,7 @@ static LEVEL: AtomicU8 = AtomicU8::new(0);
 static SINKS: [Mutex<Option<Sink>>; 8] = [const { Mutex::new(None) }; 8];
 
 struct Sink {
-    sender: SyncSender<LogRecord>,
+    sender: SyncSender<Option<LogRecord>>,
     dropped: Arc<AtomicU64>,
 }
 
@@ -58,7 +58,7 @@ pub struct LogRecord {
 
 /// The receiver of the records of all nodes and clients in this process. A forked child has to subscribe again.
 pub struct Logs {
-    receiver: Mutex<Receiver<LogRecord>>,
+    receiver: Mutex<Receiver<Option<LogRecord>>>,
     dropped: Arc<AtomicU64>,
 }
 
@@ -94,9 +94,16 @@ impl Logs {
         sink().lock().take();
     }
 
-    /// Waits for the next record; `None` once the subscription has ended and the queue is empty.
+    /// Wakes a thread that waits in [`next`](Logs::next).
+    pub fn interrupt() {
+        if let Some(sink) = &*sink().lock() {
+            drop(sink.sender.try_send(None));
+        }
+    }
+
+    /// Waits for the next record; `None` if interrupted, or once the subscription has ended and the queue is empty.
     pub fn next(&self) -> Option<LogRecord> {
-        Some(self.note_dropped(self.receiver.lock().recv().ok()?))
+        Some(self.note_dropped(self.receiver.lock().recv().ok()??))
     }
 
     /// Takes the queued records without waiting.
@@ -105,6 +112,7 @@ impl Logs {
             .lock()
             .try_iter()
             .take(QUEUE_RECORDS)
+            .flatten()
             .map(|record| self.note_dropped(record))
             .collect()
     }
@@ -169,7 +177,7 @@ impl Subscriber for Capture {
         let logger =
             format!("distkv.{}", event.metadata().target().split("::").nth(1).unwrap_or_default());
         if let Some(sink) = &*sink().lock()
-            && sink.sender.try_send(LogRecord { level, logger, message }).is_err()
+            && sink.sender.try_send(Some(LogRecord { level, logger, message })).is_err()
         {
             sink.dropped.fetch_add(1, Ordering::Relaxed);
         }
