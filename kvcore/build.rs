@@ -1,4 +1,4 @@
-//! Turns `proto/` into Rust, without a system `protoc`.
+//! Checks the target, and turns `proto/` into Rust, without a system `protoc`.
 #![allow(clippy::print_stdout)] // it is how a build script talks to cargo
 
 use std::error::Error;
@@ -19,7 +19,10 @@ const FILES: [&str; 9] = [
     "distkv/v1/peer.proto",
 ];
 
+const APPLE_FLAGS: &str = "-DHAVE_FULLFSYNC -fno-c++-static-destructors";
+
 fn main() -> Result<(), Box<dyn Error>> {
+    check_target()?;
     // A symbolic link in a checkout, which `cargo package` and `cargo vendor` follow.
     let root = Path::new("proto");
     println!("cargo:rerun-if-changed=build.rs");
@@ -40,6 +43,33 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_transport(false)
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)?;
+    Ok(())
+}
+
+fn check_target() -> Result<(), Box<dyn Error>> {
+    let is_set = |name| std::env::var_os(name).is_some();
+    if !is_set("CARGO_CFG_UNIX") {
+        return Err(
+            "distkv needs Linux or macOS; on Windows, use WSL 2, or call a node through gRPC"
+                .into(),
+        );
+    }
+    let target = std::env::var("TARGET")?;
+    // RocksDB's CMake build detects F_FULLFSYNC. The `rocksdb` crate does not, and takes flags only from the environment.
+    if target.contains("-apple-") && is_set("CARGO_FEATURE_ROCKSDB") {
+        let read = |name: &str| {
+            println!("cargo:rerun-if-env-changed={name}");
+            std::env::var(name).unwrap_or_default()
+        };
+        let flags = read("CXXFLAGS") + &read(&format!("CXXFLAGS_{}", target.replace('-', "_")));
+        if read("ROCKSDB_LIB_DIR").is_empty()
+            && !APPLE_FLAGS.split(' ').all(|flag| flags.contains(flag))
+        {
+            let cause =
+                "RocksDB would lose synced data in a power failure, and could crash at exit";
+            return Err(format!("{cause}; build with CXXFLAGS='{APPLE_FLAGS}'").into());
+        }
+    }
     Ok(())
 }
 

@@ -13,9 +13,10 @@ use std::{fs, io, thread};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpgid, getpgrp, getpid, getppid, kill_process,
-    kill_process_group, set_child_subreaper, set_parent_process_death_signal, setsid, wait,
+    kill_process_group, setsid, wait,
 };
 
+use crate::platform;
 use crate::signals::Received;
 
 /// The time between SIGTERM and SIGKILL, and the longest wait after SIGKILL.
@@ -32,12 +33,12 @@ pub struct Child {
 }
 
 impl Child {
-    /// Starts the command. The kernel kills it when the calling thread ends, for whatever reason.
+    /// Starts the command. Linux kills it when the calling thread ends, for whatever reason.
     ///
     /// # Errors
     /// Those of `fork` and `exec`.
     pub fn spawn(command: &mut Command) -> io::Result<Child> {
-        set_child_subreaper(Some(getpid()))?;
+        platform::adopt_orphans()?;
         Ok(Child { pid: spawn(command, false)?, status: None })
     }
 
@@ -157,7 +158,7 @@ fn spawn(command: &mut Command, new_session: bool) -> io::Result<Pid> {
         if new_session {
             setsid()?;
         }
-        set_parent_process_death_signal(Some(Signal::KILL))?;
+        platform::die_with_parent()?;
         // The parent may have died before the signal was requested.
         if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
     };

@@ -23,6 +23,7 @@ mod import;
 mod logging;
 pub mod malloc;
 mod output;
+mod platform;
 mod signals;
 mod terminal;
 

@@ -16,11 +16,15 @@ pub struct Received {
     pub from_kernel: bool,
 }
 
-/// Whether this process ignores a signal, as it does SIGHUP under `nohup`. False without `/proc`.
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
+#[allow(unsafe_code)]
 pub fn is_ignored(number: c_int) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or_default();
-    u128::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & (1 << (number - 1)) != 0)
+    // SAFETY: all zeroes are a valid action, and without a new one the call only reads.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(number, std::ptr::null(), &mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 /// The receiving thread; dropping this stops it.
@@ -44,7 +48,10 @@ impl Listener {
         let signals = received.handle();
         let receive = move || {
             for info in received.forever() {
-                handler(Received { number: info.si_signo, from_kernel: info.si_code > 0 });
+                handler(Received {
+                    number: info.si_signo,
+                    from_kernel: crate::platform::is_from_kernel(&info),
+                });
             }
         };
         let thread =

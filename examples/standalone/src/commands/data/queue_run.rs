@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use clap::Args;
 use kvcore::api::{ClaimOptions, Error, Job, Kind, Result};
-use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::kv::bytes;
 use super::supervisor::{self, Events};
@@ -113,9 +112,9 @@ pub(super) fn failure(status: u8) -> String {
     format!("the command exited with status {status}")
 }
 
-/// A file in memory. Writing to a pipe would block if the command did not read it.
+/// A file, because writing to a pipe would block if the command did not read it.
 fn input(value: &[u8]) -> io::Result<File> {
-    let file = File::from(memfd_create("job", MemfdFlags::CLOEXEC)?);
+    let file = crate::platform::anonymous_file()?;
     file.write_all_at(value, 0)?;
     Ok(file)
 }
