@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-[ "${1:-}" = --install ] || exec mvn --batch-mode -f bindings/uniffi/kotlin surefire:test
+[ "${1:-}" = --install ] || exec mvn --batch-mode -f bindings/uniffi/kotlin animal-sniffer:check surefire:test
 
 # Each piece of code in the page that has the name of a file.
 room=dist/kotlin/first

@@ -113,6 +113,13 @@
               <goal>compile</goal>
             </goals>
             <configuration>
+              <!-- Spring Boot 3 imposes Kotlin 1.9, which can read and run the output of 2.0. -->
+              <languageVersion>2.0</languageVersion>
+              <apiVersion>2.0</apiVersion>
+              <args>
+                <arg>-jvm-default=enable</arg>
+                <arg>-Xsuppress-version-warnings</arg>
+              </args>
               <sourceDirs>
                 <sourceDir>src/main/kotlin</sourceDir>
                 <sourceDir>${dist}/uniffi/io</sourceDir>
@@ -138,10 +145,34 @@
         <version>3.16.0</version>
         <configuration>
           <release>17</release>
+          <useModulePath>false</useModulePath>
           <compilerArgs>
-            <arg>-Xlint:all</arg>
+            <!-- JNA's jar is an automatic module. -->
+            <arg>-Xlint:all,-requires-automatic,-requires-transitive-automatic</arg>
             <arg>-Werror</arg>
           </compilerArgs>
+        </configuration>
+      </plugin>
+      <plugin>
+        <!-- `make test-kotlin` checks that Android 9 has everything that the code uses. -->
+        <groupId>org.codehaus.mojo</groupId>
+        <artifactId>animal-sniffer-maven-plugin</artifactId>
+        <version>1.28</version>
+        <configuration>
+          <signature>
+            <groupId>com.toasttab.android</groupId>
+            <artifactId>gummy-bears-api-26</artifactId>
+            <version>0.15.0</version>
+          </signature>
+          <annotations>
+            <annotation>io.distkv.OptionalJdkApi</annotation>
+          </annotations>
+          <ignores>
+            <!-- For reachabilityFence, which came with API level 28. -->
+            <ignore>java.lang.ref.Reference</ignore>
+            <!-- The generated code falls back to JNA's. -->
+            <ignore>java.lang.ref.Cleaner*</ignore>
+          </ignores>
         </configuration>
       </plugin>
       <plugin>
@@ -152,6 +183,7 @@
         <artifactId>maven-surefire-plugin</artifactId>
         <version>3.6.1</version>
         <configuration>
+          <useModulePath>false</useModulePath>
           <systemPropertyVariables>
             <distkv.cli>${dist}/bin/distkv</distkv.cli>
           </systemPropertyVariables>

@@ -41,9 +41,8 @@ public suspend fun restore(
     partitions: Int? = null,
     replicationFactor: Int? = null,
     revisionFloor: Long = 0,
-): BackupInfo {
-    LogForwarder.start()
-    return awaited { restoreDirectory(path, dataDir, partitions?.toLong(), replicationFactor?.toLong(), revisionFloor) }
+): BackupInfo = Running.during {
+    awaited { restoreDirectory(path, dataDir, partitions?.toLong(), replicationFactor?.toLong(), revisionFloor) }
 }
 
 /** Reads a backup file completely and checks it. Throws [DistkvException.Corruption] if it is truncated or corrupt. */

@@ -854,8 +854,11 @@ public class Client internal constructor(
      * ones [DistkvException.Closed]. Blocks until then. Closing twice is not an error.
      */
     override fun close() {
-        native { handle.shutdown() }
-        Running.remove(this)
+        try {
+            native { handle.shutdown() }
+        } finally {
+            Running.remove(this)
+        }
     }
 
     public companion object : ClientFactories() {
@@ -876,14 +879,12 @@ public class Client internal constructor(
             settings: Map<String, String> = emptyMap(),
         ): Client {
             val options = ClientOptions(timeout.milliseconds(), settings)
-            LogForwarder.start()
-            if ("ephemeral=" in endpoints) Running.installHook()
-            val handle = acquired { ClientHandle.connect(endpoints, options, it) }
-            val overriding = handle.defaultTimeoutMs().takeIf { it != timeout.milliseconds() }
-            val client = Client(handle, overriding?.milliseconds ?: timeout)
-            // The client of a directory may run its node. Other clients stay usable in the application's shutdown hooks.
-            if (handle.isSharedStore()) Running.add(client)
-            return client
+            // The client of a directory may run its node.
+            return Running.add<Client>(hasNode = { it.handle.isSharedStore() }) {
+                val handle = acquired { ClientHandle.connect(endpoints, options, it) }
+                val overriding = handle.defaultTimeoutMs().takeIf { it != timeout.milliseconds() }
+                Client(handle, overriding?.milliseconds ?: timeout)
+            }
         }
 
         @Deprecated("Kept for programs compiled without the settings parameter", level = DeprecationLevel.HIDDEN)
@@ -894,10 +895,7 @@ public class Client internal constructor(
         public suspend fun open(dataDir: String): Client = open(dataDir, emptyMap())
 
         /** The same with node options by name. Unless `listen` is set, the node serves only this OS user. */
-        public suspend fun open(dataDir: String, settings: Map<String, String>): Client {
-            LogForwarder.start()
-            Running.installHook()
-            return Client(acquired { ClientHandle.open(dataDir, settings, it) }).also(Running::add)
-        }
+        public suspend fun open(dataDir: String, settings: Map<String, String>): Client =
+            Running.add { Client(acquired { ClientHandle.open(dataDir, settings, it) }) }
     }
 }

@@ -19,9 +19,6 @@ public abstract class ClientFactories internal constructor() {
      *
      * @param settings node options by name, which apply while this process runs the node.
      */
-    public suspend fun openShared(dataDir: String, settings: Map<String, String> = emptyMap()): Client {
-        LogForwarder.start()
-        Running.installHook()
-        return Client(acquired { ClientHandle.openShared(dataDir, settings, it) }).also(Running::add)
-    }
+    public suspend fun openShared(dataDir: String, settings: Map<String, String> = emptyMap()): Client =
+        Running.add { Client(acquired { ClientHandle.openShared(dataDir, settings, it) }) }
 }

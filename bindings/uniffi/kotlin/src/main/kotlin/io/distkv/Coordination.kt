@@ -347,7 +347,7 @@ internal suspend fun <T : Disposable?> acquired(call: suspend (Cancel) -> T): T 
                         }
                     }
                 val outcome = runCatching { withContext(NonCancellable) { awaited { call(cancel).also { handle = it } } } }
-                forward.cancel()
+                forward.cancel(null)
                 ensureActive()
                 outcome.getOrThrow()
             }

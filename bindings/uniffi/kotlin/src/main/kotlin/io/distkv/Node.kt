@@ -45,8 +45,11 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
      * exited. Later calls throw [DistkvException.Closed]; closing twice is not an error.
      */
     override fun close() {
-        native { handle.shutdown() }
-        Running.remove(this)
+        try {
+            native { handle.shutdown() }
+        } finally {
+            Running.remove(this)
+        }
     }
 
     override fun toString(): String = "Node(id=$id, address=$address, cluster=$cluster)"
@@ -140,9 +143,7 @@ public class Node private constructor(private val handle: NodeHandle) : AutoClos
                 rebuild = rebuild,
                 settings = settings,
             )
-            LogForwarder.start()
-            Running.installHook()
-            return Node(acquired { NodeHandle.start(options, it) }).also(Running::add)
+            return Running.add { Node(acquired { NodeHandle.start(options, it) }) }
         }
 
         @Deprecated("Kept for programs compiled without the timer parameters", level = DeprecationLevel.HIDDEN)

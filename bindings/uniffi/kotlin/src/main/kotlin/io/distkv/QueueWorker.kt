@@ -2,6 +2,7 @@ package io.distkv
 
 import io.distkv.ffi.JobHandle
 import io.distkv.ffi.JobOutcome
+import io.distkv.ffi.LogLevel
 import io.distkv.ffi.WorkerSettings
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Deferred
@@ -38,8 +39,8 @@ internal class QueueWorker(
     /** Not a child of the caller, which a handler that ignores cancellation would block forever. */
     private val handlers = SupervisorJob()
 
-    /** Completes when the worker has stopped. A view of `IO` gets a thread even if handlers block all of the others. */
-    val stopped: Deferred<Unit> = CoroutineScope(Dispatchers.IO.limitedParallelism(1)).async { serve() }
+    /** Completes when the worker has stopped. Handlers never run on its dispatcher, so they cannot block it. */
+    val stopped: Deferred<Unit> = CoroutineScope(Threads.dispatcher).async { serve() }
 
     init {
         Running.addWorker(this)
@@ -66,7 +67,7 @@ internal class QueueWorker(
                     while (true) {
                         val job = nextJob() ?: break
                         val running = start(ClaimedJob(job, client))
-                        launch { if (handle.interrupted(job)) running.cancel() }
+                        launch { if (handle.interrupted(job)) running.cancel(null) }
                     }
                 }
                 native { handle.stopped() }
@@ -103,10 +104,8 @@ internal class QueueWorker(
     }
 }
 
-/** Logs with the stack trace. A log handler that throws loses only this record. */
-internal fun logQueueError(message: String, error: Throwable) {
-    runCatching { System.getLogger("distkv.queue").log(System.Logger.Level.WARNING, message, error) }
-}
+/** Logs with the stack trace. */
+internal fun logQueueError(message: String, error: Throwable) = log("distkv.queue", LogLevel.WARNING, message, error)
 
 internal suspend fun Client.runWorker(
     queues: List<ByteArray>,

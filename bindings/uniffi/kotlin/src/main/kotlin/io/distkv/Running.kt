@@ -1,28 +1,19 @@
 package io.distkv
 
-import kotlinx.coroutines.runBlocking
-import java.util.Collections
 import java.util.WeakHashMap
 import java.util.concurrent.ConcurrentHashMap
+import java.util.concurrent.CountDownLatch
 
 /**
- * What has a node in this process. When the JVM shuts down, at the end of `main` or for a signal, it is closed in order:
- * others lead at once, and no thread of a node runs on while the process is taken apart around it.
- *
- * Workers are stopped first, because they need their nodes. The application's hooks cannot do that: hooks run concurrently.
+ * The open nodes, clients and workers. The shutdown hook and the library's threads exist only while there are some, because
+ * they would outlive an application that a server undeploys.
  */
 internal object Running {
-    private val all: MutableSet<AutoCloseable> =
-        Collections.synchronizedSet(Collections.newSetFromMap(WeakHashMap()))
+    /** The value is whether it may run a node. */
+    private val open = WeakHashMap<AutoCloseable, Boolean>()
     private val workers: MutableSet<QueueWorker> = ConcurrentHashMap.newKeySet()
-
-    init {
-        try {
-            Runtime.getRuntime().addShutdownHook(Thread(::closeAll, "distkv-shutdown"))
-        } catch (_: IllegalStateException) {
-            // The first use is in a hook of the application, such as one that closes a client.
-        }
-    }
+    private var calls = 0
+    private var hook: ShutdownHook? = null
 
     /** Also true before this object's hook has started. */
     fun isShuttingDown(): Boolean =
@@ -35,25 +26,53 @@ internal object Running {
         if (isShuttingDown()) worker.stop()
     }
 
-    /** Initializes this object. Called before a start, because an ephemeral node may need a drain before that returns. */
-    fun installHook() = Unit
+    /** Opens a node or client, and counts it until [remove]. */
+    suspend fun <T : AutoCloseable> add(hasNode: (T) -> Boolean = { true }, opening: suspend () -> T): T =
+        during { opening().also { synchronized(this) { open[it] = hasNode(it) } } }
 
-    fun add(node: AutoCloseable) {
-        all.add(node)
+    fun remove(closed: AutoCloseable) = release { open.remove(closed) }
+
+    /** Makes a call that needs logs and the hook, although nothing is open yet. */
+    suspend fun <T> during(call: suspend () -> T): T {
+        try {
+            synchronized(this) {
+                calls++
+                if (hook == null) hook = ShutdownHook({ nodes().isNotEmpty() }, ::closeAll).apply { install() }
+                Threads.keepIdle(true)
+            }
+            LogForwarder.start()
+            return call()
+        } finally {
+            release { calls-- }
+        }
     }
 
-    fun remove(node: AutoCloseable) {
-        all.remove(node)
+    private fun release(change: () -> Unit) {
+        val forwarder = synchronized(this) {
+            change()
+            if (calls > 0 || open.isNotEmpty()) return
+            hook?.uninstall()
+            hook = null
+            Threads.keepIdle(false)
+            LogForwarder.stop()
+        }
+        LogForwarder.await(forwarder)
     }
 
-    private fun closeAll() {
+    private fun nodes(): List<AutoCloseable> = synchronized(this) { open.filterValues { it }.keys.toList() }
+
+    /** Workers stop first, because they need their nodes. Closing a node transfers its leadership, or drains it. */
+    private fun closeAll(hook: ShutdownHook) {
+        // Log handlers are being closed. Without a subscriber, the core writes warnings of data at risk to stderr.
+        val forwarder = LogForwarder.stop()
         runCatching { io.distkv.ffi.cancelEphemeralStarts() }
         workers.forEach { it.stop() }
-        runCatching { runBlocking { for (worker in workers) worker.stopped.join() } }
-        val left = synchronized(all) { all.toList() }
-        for (node in left) {
-            // Whoever cares how closing went has closed before.
-            runCatching { node.close() }
+        for (worker in workers) {
+            CountDownLatch(1).apply { worker.stopped.invokeOnCompletion { countDown() } }.await()
         }
+        runCatching { hook.awaitOthers() }
+        // An application that needs the result closes the node itself.
+        nodes().forEach { runCatching { it.close() } }
+        LogForwarder.await(forwarder)
     }
 }

@@ -69,7 +69,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     @Override
     public boolean isEmpty() {
         try (Stream<Item> items = client.scan(prefix, KEYS_ONLY.limit(1))) {
-            return items.findAny().isEmpty();
+            return !items.findAny().isPresent();
         }
     }
 
@@ -94,7 +94,7 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     @Override
     public V put(K key, V value) {
         requireNonNull(value, "value");
-        return update(key, old -> true, old -> value).before();
+        return update(key, old -> true, old -> value).before;
     }
 
     @Override
@@ -105,30 +105,30 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     @Override
     public V putIfAbsent(K key, V value) {
         requireNonNull(value, "value");
-        return update(key, Objects::isNull, old -> value).before();
+        return update(key, Objects::isNull, old -> value).before;
     }
 
     @Override
     public V remove(Object key) {
-        return update(key, Objects::nonNull, old -> null).before();
+        return update(key, Objects::nonNull, old -> null).before;
     }
 
     @Override
     public boolean remove(Object key, Object value) {
-        return update(key, old -> old != null && deepEquals(old, value), old -> null).applied();
+        return update(key, old -> old != null && deepEquals(old, value), old -> null).applied;
     }
 
     @Override
     public V replace(K key, V value) {
         requireNonNull(value, "value");
-        return update(key, Objects::nonNull, old -> value).before();
+        return update(key, Objects::nonNull, old -> value).before;
     }
 
     @Override
     public boolean replace(K key, V oldValue, V newValue) {
         requireNonNull(oldValue, "oldValue");
         requireNonNull(newValue, "newValue");
-        return update(key, old -> deepEquals(old, oldValue), old -> newValue).applied();
+        return update(key, old -> deepEquals(old, oldValue), old -> newValue).applied;
     }
 
     /** The inherited method would never end for values that do not override {@code equals}. */
@@ -143,19 +143,19 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
     @Override
     public V compute(K key, BiFunction<? super K, ? super V, ? extends V> function) {
         requireNonNull(function, "function");
-        return update(key, old -> true, old -> function.apply(key, old)).after();
+        return update(key, old -> true, old -> function.apply(key, old)).after;
     }
 
     @Override
     public V computeIfAbsent(K key, Function<? super K, ? extends V> function) {
         requireNonNull(function, "function");
-        return update(key, Objects::isNull, old -> function.apply(key)).after();
+        return update(key, Objects::isNull, old -> function.apply(key)).after;
     }
 
     @Override
     public V computeIfPresent(K key, BiFunction<? super K, ? super V, ? extends V> function) {
         requireNonNull(function, "function");
-        return update(key, Objects::nonNull, old -> function.apply(key, old)).after();
+        return update(key, Objects::nonNull, old -> function.apply(key, old)).after;
     }
 
     @Override
@@ -195,7 +195,17 @@ public final class DistkvMap<K, V> extends AbstractMap<K, V> implements Concurre
         return entrySet().hashCode();
     }
 
-    private record Update<V>(boolean applied, V before, V after) {}
+    private static final class Update<V> {
+        final boolean applied;
+        final V before;
+        final V after;
+
+        Update(boolean applied, V before, V after) {
+            this.applied = applied;
+            this.before = before;
+            this.after = after;
+        }
+    }
 
     /** Atomically changes a value if it meets a condition. Null stands for an absent key. */
     private Update<V> update(Object key, Predicate<V> condition, UnaryOperator<V> change) {

@@ -41,7 +41,7 @@ abstract class MapView<E> extends AbstractCollection<E> {
 
     @Override
     public boolean retainAll(Collection<?> others) {
-        return removeIf(Predicate.not(memberOf(others)));
+        return removeIf(memberOf(others).negate());
     }
 
     /** Replaces byte arrays, which are equal only to themselves, with views of their content. */

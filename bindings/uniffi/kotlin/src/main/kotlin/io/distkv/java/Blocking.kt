@@ -45,7 +45,7 @@ internal class CallerThread : CoroutineDispatcher() {
                 tasks.take().run()
             } catch (_: InterruptedException) {
                 interrupted = true
-                job.cancel()
+                job.cancel(null)
             }
             val result = outcome ?: continue
             if (interrupted) Thread.currentThread().interrupt()

@@ -94,7 +94,7 @@ public class DistkvClient(private val client: Client) : AutoCloseable {
                 val stage: CompletionStage<T>? = callback { body.apply(tx) }
                 if (stage == null) throw NullPointerException("the function of transactAsync returned null instead of a stage")
                 // Cancellation reaches only the copy, because others may wait for the stage too.
-                stage.toCompletableFuture().copy().await()
+                stage.toCompletableFuture().thenApply { it }.await()
             }
         }
     }

@@ -3,6 +3,7 @@ package io.distkv.java
 import io.distkv.ClaimedJob
 import io.distkv.Client
 import io.distkv.QueueWorker
+import io.distkv.Threads
 import io.distkv.logQueueError
 import io.distkv.utf8
 import io.distkv.workerSettings
@@ -28,10 +29,7 @@ public class DistkvWorker internal constructor(
 
     /** The concurrency limits their number. They are daemons, so that a handler that hangs does not prevent an exit. */
     private val threads = Executors.newCachedThreadPool {
-        Thread(null, it, "distkv-handler", 0, false).apply {
-            isDaemon = true
-            contextClassLoader = classLoader
-        }
+        Threads.create("distkv-handler", it).apply { contextClassLoader = classLoader }
     }
 
     private val worker = QueueWorker(

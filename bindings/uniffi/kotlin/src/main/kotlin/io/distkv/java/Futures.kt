@@ -1,25 +1,19 @@
 // Runs suspending calls as CompletableFutures.
 package io.distkv.java
 
+import io.distkv.Threads
 import io.distkv.ffi.JobOutcome
+import io.distkv.ffi.LogLevel
+import io.distkv.log
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.CoroutineStart
-import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.asCoroutineDispatcher
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
 import java.util.concurrent.CompletableFuture
-import java.util.concurrent.Executors
 
-/**
- * Runs the application's functions and completes futures. It has no queue and no fixed size, so a function that blocks delays no
- * other call. A call uses one thread at a time, and idle threads exit after a minute.
- */
-private val callbackThreads =
-    Executors.newCachedThreadPool { Thread(null, it, "distkv-callback", 0, false).apply { isDaemon = true } }
-
-internal val callbackDispatcher = callbackThreads.asCoroutineDispatcher()
+internal val callbackDispatcher = Threads.callbacks.asCoroutineDispatcher()
 
 /** Starts [call] on this thread. The future owns it: cancelling or otherwise completing the future cancels the call. */
 internal fun <T> future(call: suspend () -> T): CompletableFuture<T> = CompletableFuture<T>().completeFrom(call = call)
@@ -35,13 +29,13 @@ internal fun closing(resource: AutoCloseable): CompletableFuture<Void?> = future
 }
 
 internal fun <T> CompletableFuture<T>.completeFrom(onUnclaimed: (T) -> Unit = {}, call: suspend () -> T): CompletableFuture<T> {
-    val job = CoroutineScope(Dispatchers.Default).launch(start = CoroutineStart.UNDISPATCHED) {
+    val job = CoroutineScope(Threads.dispatcher).launch(start = CoroutineStart.UNDISPATCHED) {
         val outcome = runCatching { call() }
-        callbackThreads.execute {
+        Threads.callbacks.execute {
             outcome.onSuccess { if (!complete(it)) onUnclaimed(it) }.onFailure { completeExceptionally(it) }
         }
     }
-    whenComplete { _, _ -> if (job.isActive) job.cancel() }
+    whenComplete { _, _ -> if (job.isActive) job.cancel(null) }
     return this
 }
 
@@ -50,6 +44,6 @@ private fun closeUnclaimed(resource: AutoCloseable?) {
         // The application has not received the job, so the attempt must not count.
         if (resource is DistkvJob) uninterruptibly { resource.job.endBlock(JobOutcome.Released) } else resource?.close()
     }.onFailure {
-        System.getLogger("distkv").log(System.Logger.Level.WARNING, "cannot close the result of a cancelled call", it)
+        log("distkv", LogLevel.WARNING, "cannot close the result of a cancelled call", it)
     }
 }

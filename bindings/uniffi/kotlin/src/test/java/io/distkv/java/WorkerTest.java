@@ -115,6 +115,8 @@ class WorkerTest extends NodeFixture {
         Process process =
                 new ProcessBuilder(
                                 jvm,
+                                // The late hook and distkv's wait for each other.
+                                "-Ddistkv.shutdownWaitSeconds=1",
                                 "-cp",
                                 classPath,
                                 Service.class.getName(),

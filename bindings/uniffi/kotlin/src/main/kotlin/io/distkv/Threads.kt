@@ -1,0 +1,50 @@
+package io.distkv
+
+import kotlinx.coroutines.asCoroutineDispatcher
+import java.util.concurrent.BlockingQueue
+import java.util.concurrent.LinkedBlockingQueue
+import java.util.concurrent.SynchronousQueue
+import java.util.concurrent.ThreadPoolExecutor
+import java.util.concurrent.TimeUnit
+
+/** The library's thread pools. Unlike those of `Dispatchers`, their threads all end. */
+internal object Threads {
+    private const val IDLE_MS = 60_000L
+    private val cores = maxOf(2, Runtime.getRuntime().availableProcessors())
+
+    /**
+     * Runs the application's functions and completes futures. It has no queue and no fixed size, so a function that blocks delays
+     * no other call. A call uses one thread at a time.
+     */
+    val callbacks = pool("distkv-callback", 0, Int.MAX_VALUE, SynchronousQueue())
+
+    /** Its queue holds at most one task per call in flight. */
+    private val calls = pool("distkv-call", cores, cores, LinkedBlockingQueue())
+
+    /** For the library's own coroutines. */
+    val dispatcher = calls.asCoroutineDispatcher()
+
+    fun keepIdle(keep: Boolean) {
+        for (pool in listOf(callbacks, calls)) pool.setKeepAliveTime(if (keep) IDLE_MS else 1, TimeUnit.MILLISECONDS)
+    }
+
+    /** A daemon thread that does not keep the inheritable thread locals of whichever request starts it. */
+    fun create(name: String, task: Runnable): Thread {
+        val thread = try {
+            Java9Threads.create(name, task)
+        } catch (_: LinkageError) {
+            Thread(task, name)
+        }
+        thread.isDaemon = true
+        return thread
+    }
+
+    private fun pool(name: String, core: Int, most: Int, queue: BlockingQueue<Runnable>) =
+        ThreadPoolExecutor(core, most, 1, TimeUnit.MILLISECONDS, queue) { task: Runnable -> create(name, task) }
+            .apply { allowCoreThreadTimeOut(true) }
+}
+
+@OptionalJdkApi
+private object Java9Threads {
+    fun create(name: String, task: Runnable) = Thread(null, task, name, 0, false)
+}
