@@ -114,7 +114,7 @@ compile-wheel:
 # What Kotlin and Swift share: a library, and the sources that call it, which uniffi's generator reads out of
 # the library's symbols. Those are left out of what is handed on.
 UNIFFI := dist/uniffi/lib/libdistkv_uniffi.so
-$(UNIFFI): $(CORE) $(wildcard bindings/uniffi/*.toml) $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
+$(UNIFFI): $(CORE) $(wildcard bindings/uniffi/*.toml) bindings/uniffi/build.rs $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
 	$(call cached,uniffi,dist/uniffi)
 
 compile-uniffi:
@@ -181,7 +181,7 @@ client-only: ## build the C and UniFFI libraries without RocksDB into dist/clien
 	@# A program that links the library loads it by its soname.
 	@find dist/client-only/*/release -maxdepth 1 -name libdistkv.so -printf '%h\n' | xargs -I{} ln -sfn libdistkv.so {}/$(SONAME)
 
-check-targets: ## type-check the client-only libraries for macOS, iOS, Android and Linux on aarch64
+check-targets: ## type-check for macOS, iOS, Android and Linux on aarch64
 	scripts/check-targets.sh
 
 # Not there as long as a language is missing, so that the next `make` looks again.
@@ -312,7 +312,7 @@ test-browser: build ## test the status page in Chromium, and save screenshots in
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r tests/operations/requirements.txt
 	SCREENSHOTS="$$PWD/dist/screenshots" .venv/bin/python -m pytest tests/operations/test_status_page.py
 
-test-frameworks: build ## run the own tests of Django, cachelib, Flask-Caching, limits, LangGraph, kombu and Celery on the adapters
+test-frameworks: build $(JAR) ## run the frameworks' own tests on the adapters, and services in gunicorn, uWSGI, Apache, Spring Boot and Tomcat
 	scripts/test-frameworks.sh
 
 test-c: build

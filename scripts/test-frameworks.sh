@@ -8,6 +8,9 @@ sources=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}/framework-source
 wheel=${WHEEL:-$(echo dist/python/*.whl)}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
+# Apache's workers run as another user.
+chmod 755 "$work"
+[ -n "${SKIP_SETUP:-}" ] || scripts/setup.sh uwsgi-plugin-python3 apache2-bin libapache2-mod-wsgi-py3 tomcat10-common procps
 
 .venv/bin/python -m venv "$work/venv"
 pip=("$work/venv/bin/pip" --quiet --disable-pip-version-check)
