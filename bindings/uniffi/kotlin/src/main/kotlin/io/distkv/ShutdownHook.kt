@@ -16,7 +16,8 @@ private const val WAIT_SECONDS = 20L
  * One thread starts all hooks, and then joins them in the same order. Once it waits for this one, the earlier ones have ended.
  * The later ones are the threads that existed when this one was started, but did not run yet.
  */
-internal class ShutdownHook(private val needed: () -> Boolean, private val action: (ShutdownHook) -> Unit) : Thread(null, null, NAME) {
+internal class ShutdownHook(private val needed: () -> Boolean, private val action: (ShutdownHook) -> Unit) :
+    Thread(null, null, NAME) {
     private var starter: Thread? = null
     private var runningBefore = emptySet<Thread>()
     private var firstNewId = 0L
