@@ -10,7 +10,7 @@ import java.util.concurrent.CountDownLatch
  */
 internal object Running {
     /** The value is whether it may run a node. */
-    private val open = WeakHashMap<AutoCloseable, Boolean>()
+    private val handles = WeakHashMap<AutoCloseable, Boolean>()
     private val workers: MutableSet<QueueWorker> = ConcurrentHashMap.newKeySet()
     private var calls = 0
     private var hook: ShutdownHook? = null
@@ -28,9 +28,9 @@ internal object Running {
 
     /** Opens a node or client, and counts it until [remove]. */
     suspend fun <T : AutoCloseable> add(hasNode: (T) -> Boolean = { true }, opening: suspend () -> T): T =
-        during { opening().also { synchronized(this) { open[it] = hasNode(it) } } }
+        during { opening().also { synchronized(this) { handles[it] = hasNode(it) } } }
 
-    fun remove(closed: AutoCloseable) = release { open.remove(closed) }
+    fun remove(closed: AutoCloseable) = release { handles.remove(closed) }
 
     /** Makes a call that needs logs and the hook, although nothing is open yet. */
     suspend fun <T> during(call: suspend () -> T): T {
@@ -50,7 +50,7 @@ internal object Running {
     private fun release(change: () -> Unit) {
         val forwarder = synchronized(this) {
             change()
-            if (calls > 0 || open.isNotEmpty()) return
+            if (calls > 0 || handles.isNotEmpty()) return
             hook?.uninstall()
             hook = null
             Threads.keepIdle(false)
@@ -59,7 +59,7 @@ internal object Running {
         LogForwarder.await(forwarder)
     }
 
-    private fun nodes(): List<AutoCloseable> = synchronized(this) { open.filterValues { it }.keys.toList() }
+    private fun nodes(): List<AutoCloseable> = synchronized(this) { handles.filterValues { it }.keys.toList() }
 
     /** Workers stop first, because they need their nodes. Closing a node transfers its leadership, or drains it. */
     private fun closeAll(hook: ShutdownHook) {
