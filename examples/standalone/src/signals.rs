@@ -16,15 +16,11 @@ pub struct Received {
     pub from_kernel: bool,
 }
 
-/// Whether this process ignores a signal, as it does SIGHUP under `nohup`.
-#[allow(unsafe_code)]
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`. False without `/proc`.
 pub fn is_ignored(number: c_int) -> bool {
-    // SAFETY: all zeroes are a valid action, and without a new one the call only reads.
-    unsafe {
-        let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(number, std::ptr::null(), &mut action) == 0
-            && action.sa_sigaction == libc::SIG_IGN
-    }
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or_default();
+    u128::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & (1 << (number - 1)) != 0)
 }
 
 /// The receiving thread; dropping this stops it.
