@@ -12,6 +12,7 @@ import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import closing
 from pathlib import Path
@@ -26,6 +27,8 @@ from redis_server import redis_server
 BACKENDS = ("distkv", "sqlite", "redis")
 KEYS = 10_000
 TURN_SECONDS = 0.5
+# The host's local gets dominate the sum.
+SUMMARIES: dict[str, Callable[[list[float]], float]] = {"all workers": sum, "median worker": statistics.median}
 
 
 def configure(directory: str, port: int) -> None:
@@ -75,20 +78,22 @@ def main() -> int:
         ProcessPoolExecutor(args.workers, multiprocessing.get_context("fork"), configure, (directory, port)) as pool,
     ):
 
-        def rate(backend: str, load: str) -> float:
+        def rates(backend: str, load: str) -> list[float]:
             start = time.monotonic() + 0.05
             turns = [pool.submit(turn, backend, load, start) for _ in range(args.workers)]
-            return sum(one.result(60) for one in turns) / TURN_SECONDS
+            return [one.result(60) / TURN_SECONDS for one in turns]
 
         with closing(sqlite3.connect(Path(directory, "sqlite.db"))) as database:
             database.execute("PRAGMA journal_mode=WAL")
         pool.submit(fill).result(600)
         for load in ("set", "get"):
-            rounds = [[rate(backend, load) for backend in BACKENDS] for _ in range(2 + args.turns)][2:]
-            medians = [statistics.median(rates) for rates in zip(*rounds, strict=True)]
-            for backend, median in zip(BACKENDS, medians, strict=True):
-                print(f"{load} {backend:6} {median:8,.0f}/s  distkv is {medians[0] / median:.2f} times as fast")
-            slower |= medians[0] < max(medians)
+            rounds = [[rates(backend, load) for backend in BACKENDS] for _ in range(2 + args.turns)][2:]
+            for workers, combine in SUMMARIES.items():
+                medians = [statistics.median(map(combine, turns)) for turns in zip(*rounds, strict=True)]
+                for backend, median in zip(BACKENDS, medians, strict=True):
+                    ratio = medians[0] / median
+                    print(f"{load} {workers:13} {backend:6} {median:8,.0f}/s  distkv is {ratio:.2f} times as fast")
+                slower |= medians[0] < max(medians)
     return int(slower)
 
 
