@@ -38,7 +38,7 @@ HEADERS := $(addprefix dist/,$(sort include/distkv.h $(wildcard include/*.h incl
 PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
-.PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-crate test-packages test-kotlin test-swift \
+.PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-crate test-packages test-platforms test-kotlin test-swift \
 	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick bench-auto bench-local profile measure measure-quick bench-security bench-isolation bench-transactions bench-counter bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
@@ -114,7 +114,7 @@ compile-wheel:
 # What Kotlin and Swift share: a library, and the sources that call it, which uniffi's generator reads out of
 # the library's symbols. Those are left out of what is handed on.
 UNIFFI := dist/uniffi/lib/libdistkv_uniffi.so
-$(UNIFFI): $(CORE) $(wildcard bindings/uniffi/*.toml) bindings/uniffi/build.rs $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
+$(UNIFFI): $(CORE) $(wildcard bindings/uniffi/*.toml) bindings/uniffi/build.rs scripts/prelink.sh $(call sources,bindings/uniffi/src bindings/uniffi/generator) | setup
 	$(call cached,uniffi,dist/uniffi)
 
 compile-uniffi:
@@ -123,6 +123,7 @@ compile-uniffi:
 	$(ENV) cargo run --quiet --locked -p uniffi-bindgen -- generate --no-format --language kotlin --language swift \
 		--out-dir dist/uniffi "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
 	@$(ENV) strip -o $(UNIFFI) "$$CARGO_TARGET_DIR/release/libdistkv_uniffi.so"
+	$(ENV) scripts/prelink.sh "$$CARGO_TARGET_DIR"/release/libdistkv_uniffi.{a,so} dist/uniffi/libdistkv_swift.a
 
 JAR := dist/kotlin/lib/distkv.jar
 $(JAR): $(UNIFFI) $(call sources,bindings/uniffi/kotlin)
@@ -144,6 +145,11 @@ $(SWIFT): $(UNIFFI) $(call sources,bindings/uniffi/swift)
 	@install -C -m 644 dist/uniffi/DistkvFFI.swift dist/swift/distkv/Sources/DistkvFFI/
 	@install -C -m 644 dist/uniffi/distkv_uniffiFFI.h dist/swift/distkv/Sources/distkv_uniffiFFI/
 	@install -C -m 644 dist/uniffi/distkv_uniffiFFI.modulemap dist/swift/distkv/Sources/distkv_uniffiFFI/module.modulemap
+	@install -C -m 644 dist/uniffi/libdistkv_swift.a $(@D)/
+	@# SwiftPM does not track the library. Its checksum in a source file makes programs link again.
+	@echo "let libraryChecksum = \"$$(cksum <$(@D)/libdistkv_swift.a)\"" >dist/swift/Checksum.swift
+	@install -C -m 644 dist/swift/Checksum.swift dist/swift/distkv/Sources/DistkvFFI/
+	@# Programs do not load it, but deployment scripts for earlier releases copy it.
 	@install -C -m 755 $(UNIFFI) $@
 	@touch $@
 
@@ -169,11 +175,17 @@ docs: .venv/.docs-tools ## build the manual and the API references into dist/doc
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r $<
 	@touch $@
 
-package: build $(UNIFFI) .venv/.package-tools ## build a wheel, sdist, tarball and jar for glibc 2.28 into dist/package, with profile-guided optimization: PGO=off or reuse
+package: build $(UNIFFI) .venv/.package-tools ## build a wheel, sdist, tarball and jar for glibc 2.28 into dist/package, with profile-guided optimization: PGO=off or reuse, TARGET=rust-triple
 	scripts/package.sh $(VERSION)
 
 test-packages: package ## install the packages, and HEAD with pip and cargo, outside the checkout: ROUTES="sdist pip-git"
 	scripts/test-packages.sh $(ROUTES)
+
+PLATFORMS := aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-apple-darwin
+test-platforms: ## on x86-64, build the packages for arm64, musl and macOS, and run those for Linux: OPTIMIZE=0
+	@$(if $(SKIP_SETUP),:,scripts/setup.sh qemu-user-static libc6-arm64-cross musl llvm)
+	@for target in $(PLATFORMS); do $(SUBMAKE) package TARGET=$$target PARTS='tarball wheel'; done
+	$(PYTEST) -o pythonpath="$$PWD/tests/compat" tests/platforms
 
 client-only: ## build the C and UniFFI libraries without RocksDB into dist/client-only: TARGET=rust-triple
 	export ROCKSDB_LIB_DIR=unused; $(ENV) cargo build --release --locked -p distkv-c -p distkv-uniffi --no-default-features \

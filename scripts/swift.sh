@@ -7,7 +7,7 @@
 set -euo pipefail
 
 suite=trixie
-packages=(swiftlang libc6-dev libstdc++-14-dev) # the last two are what nothing links without
+packages=(swiftlang git libc6-dev libstdc++-14-dev) # the last two are what nothing links without
 cache=${DISTKV_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/distkv}
 root=$cache/swift-$suite
 repo=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)

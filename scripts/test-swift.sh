@@ -22,10 +22,26 @@ awk -v room=$room/first '
     /^```swift ./ { file = room "/" $2; system("mkdir -p $(dirname " file ")"); printf "" >file; next }
     /^```/ { file = "" }
     file { print >file }' docs/swift.md
-scripts/swift.sh swift build --package-path $room/first --scratch-path $room/first/.build
-said=$(cd $room/first && ../../../scripts/swift.sh .build/debug/first)
-if [ "$said" != $'Ada\n6 3\n6 5' ]; then
-    printf 'test-swift: the program of docs/swift.md says something else:\n%s\n' "$said" >&2
-    exit 1
-fi
+check() { # DIRECTORY
+    scripts/swift.sh swift build --package-path "$1" --scratch-path "$1/.build"
+    said=$(cd "$1" && "$OLDPWD/scripts/swift.sh" .build/debug/first)
+    if [ "$said" != $'Ada\n6 3\n6 5' ]; then
+        printf 'test-swift: the program of docs/swift.md says something else:\n%s\n' "$said" >&2
+        exit 1
+    fi
+}
+check $room/first
+
+# Again as a versioned dependency, in which SwiftPM allows no unsafe flags, and with a space in the path.
+work=$(mktemp -d -p /tmp)
+trap 'rm -rf "$work"' EXIT
+cp -r $room/distkv "$work"
+git -C "$work/distkv" init --quiet
+git -C "$work/distkv" add --force .
+git -C "$work/distkv" -c user.name=test -c user.email=test@localhost commit --quiet --message=Package
+git -C "$work/distkv" tag 1.0.0
+mkdir "$work/my shop"
+cp -r $room/first/Sources "$work/my shop"
+sed "s|path: \"../distkv\"|url: \"file://$work/distkv\", from: \"1.0.0\"|" $room/first/Package.swift >"$work/my shop/Package.swift"
+check "$work/my shop"
 echo 'test-swift: the program of docs/swift.md does what it says'

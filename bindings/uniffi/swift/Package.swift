@@ -1,10 +1,15 @@
 // swift-tools-version: 6.0
 import PackageDescription
 
-// This becomes a package by `make swift`, which puts in what uniffi generates (the sources of `DistkvFFI`, the header of
-// `distkv_uniffiFFI`) and `lib/` with the native library. Programs find that there, or beside themselves where there is no such
-// folder. People use `Distkv`.
+// `make swift` completes this package with the generated code (`DistkvFFI`, `distkv_uniffiFFI`) and the native library in `lib/`.
+// Without unsafe flags, a package cannot set a run path, so the library is static, and only a pkg-config file can name its directory.
+// SwiftPM splits that file's path at spaces. Linux's linkers can then take the library's path relative to /usr/lib.
 let lib = Context.packageDirectory + "/lib"
+#if os(Linux)
+    let hasSpace = lib.contains(" ")
+#else
+    let hasSpace = false
+#endif
 
 let package = Package(
     name: "distkv",
@@ -17,8 +22,13 @@ let package = Package(
             dependencies: ["distkv_uniffiFFI"],
             // The generated code knows nothing of Swift 6's rules.
             swiftSettings: [.swiftLanguageMode(.v5)],
-            linkerSettings: [.linkedLibrary("distkv_uniffi"), .unsafeFlags(["-L\(lib)", "-Xlinker", "-rpath", "-Xlinker", lib])]),
-        .systemLibrary(name: "distkv_uniffiFFI"),
+            linkerSettings: [
+                .linkedLibrary(hasSpace ? ":../..\(lib)/libdistkv_swift.a" : "distkv_swift"),
+                .linkedLibrary("stdc++", .when(platforms: [.linux])),
+                .linkedLibrary("c++", .when(platforms: [.macOS, .iOS])),
+                .linkedLibrary("m"),
+            ]),
+        .systemLibrary(name: "distkv_uniffiFFI", pkgConfig: hasSpace ? nil : lib + "/distkv.pc"),
         .systemLibrary(name: "DistkvDirect"),
         .testTarget(name: "DistkvTests", dependencies: ["Distkv", "DistkvFFI"]),
         .executableTarget(name: "conformance", dependencies: ["Distkv"], path: "Tests/Conformance"),
