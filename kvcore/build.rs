@@ -19,8 +19,6 @@ const FILES: [&str; 9] = [
     "distkv/v1/peer.proto",
 ];
 
-const APPLE_FLAGS: &str = "-DHAVE_FULLFSYNC -fno-c++-static-destructors";
-
 fn main() -> Result<(), Box<dyn Error>> {
     check_target()?;
     // A symbolic link in a checkout, which `cargo package` and `cargo vendor` follow.
@@ -55,20 +53,28 @@ fn check_target() -> Result<(), Box<dyn Error>> {
         );
     }
     let target = std::env::var("TARGET")?;
-    // RocksDB's CMake build detects F_FULLFSYNC. The `rocksdb` crate does not, and takes flags only from the environment.
-    if target.contains("-apple-") && is_set("CARGO_FEATURE_ROCKSDB") {
-        let read = |name: &str| {
-            println!("cargo:rerun-if-env-changed={name}");
-            std::env::var(name).unwrap_or_default()
-        };
-        let flags = read("CXXFLAGS") + &read(&format!("CXXFLAGS_{}", target.replace('-', "_")));
-        if read("ROCKSDB_LIB_DIR").is_empty()
-            && !APPLE_FLAGS.split(' ').all(|flag| flags.contains(flag))
-        {
-            let cause =
-                "RocksDB would lose synced data in a power failure, and could crash at exit";
-            return Err(format!("{cause}; build with CXXFLAGS='{APPLE_FLAGS}'").into());
-        }
+    // The `rocksdb` crate takes flags only from the environment. It does not detect F_FULLFSYNC, and only glibc lets an
+    // exit handler skip static destructors.
+    let (needed, cause) = if target.contains("-apple-") {
+        (
+            "-DHAVE_FULLFSYNC -fno-c++-static-destructors",
+            "RocksDB would lose synced data in a power failure, and could crash at exit",
+        )
+    } else if target.contains("-musl") {
+        ("-fno-c++-static-destructors", "RocksDB could crash at exit")
+    } else {
+        return Ok(());
+    };
+    let read = |name: &str| {
+        println!("cargo:rerun-if-env-changed={name}");
+        std::env::var(name).unwrap_or_default()
+    };
+    let flags = read("CXXFLAGS") + &read(&format!("CXXFLAGS_{}", target.replace('-', "_")));
+    if is_set("CARGO_FEATURE_ROCKSDB")
+        && read("ROCKSDB_LIB_DIR").is_empty()
+        && !needed.split(' ').all(|flag| flags.contains(flag))
+    {
+        return Err(format!("{cause}; build with CXX=clang++ CXXFLAGS='{needed}'").into());
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! A handle that can be closed at any time, and the list of those that are open.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use kvcore::api::{Error, Kind, Process, Result};
 use parking_lot::Mutex;
@@ -191,12 +192,20 @@ impl<R: Resource> Drop for Handle<R> {
 /// A handle of any kind.
 trait Close: Send + Sync {
     fn closes_first(&self) -> bool;
+    fn stop_node(&self);
     fn close(&self, py: Python<'_>) -> PyResult<()>;
 }
 
 impl<R: Resource> Close for Handle<R> {
     fn closes_first(&self) -> bool {
         R::CLOSES_FIRST
+    }
+
+    fn stop_node(&self) {
+        if R::STOPS_NODE && !self.inherited() {
+            let resource = self.open.try_lock_for(EXIT_WAIT).and_then(|open| open.clone());
+            drop(resource.map(|resource| resource.close()));
+        }
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {
@@ -223,6 +232,20 @@ pub fn close_all(py: Python<'_>) -> PyResult<()> {
         }
         Ok(())
     })
+}
+
+/// How long [`stop_nodes`] waits for a lock. Its own thread may hold it, if a signal handler exits.
+const EXIT_WAIT: Duration = Duration::from_secs(1);
+
+/// Closes the clients and nodes at the exit of the process, without the GIL.
+pub fn stop_nodes() {
+    kvcore::api::cancel_ephemeral_starts();
+    let open = OPEN.try_lock_for(EXIT_WAIT).map(|open| open.clone()).unwrap_or_default();
+    for handle in open.iter().rev().filter_map(Weak::upgrade) {
+        handle.stop_node();
+        // Dropping the last reference would take the GIL.
+        std::mem::forget(handle);
+    }
 }
 
 /// The resource of a handle, or the exception. In a forked child, this is where a client reconnects.

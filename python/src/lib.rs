@@ -39,6 +39,7 @@ mod mapping;
 mod misuse;
 mod node;
 mod opening;
+mod process_exit;
 mod program;
 mod ring;
 mod scan;

@@ -60,6 +60,7 @@ pub fn store_config(
 
 fn drained_on_sigterm(py: Python<'_>, options: NodeOptions) -> PyResult<NodeOptions> {
     if options.ephemeral {
+        crate::process_exit::enable();
         py.import("distkv._sigterm")?.call_method0("drain_first")?;
     }
     Ok(options)
@@ -71,6 +72,7 @@ fn drained_on_sigterm(py: Python<'_>, options: NodeOptions) -> PyResult<NodeOpti
 /// Those of the `signal` module.
 pub fn prepare_location(py: Python<'_>, location: &str) -> PyResult<()> {
     if location.contains("ephemeral=true") {
+        crate::process_exit::enable();
         py.import("distkv._sigterm")?.call_method0("drain_first")?;
     }
     Ok(())

@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import distkv
@@ -66,13 +67,38 @@ def test_the_owner_opens_what_root_has_restored(home, tmp_path):
 def test_root_keeps_linked_and_foreign_files(home):
     assert visit(home, NOBODY) == "1"
     files = [home / name for name in ("foreign", "soft", "hard", "state/old")]
+    files[-1].touch()
+    time.sleep(2.1)  # the tolerance for the file system's clock
     for file in files:
-        file.touch()
-    os.utime(home / "state/old", (0, 0))
+        file.write_text("modified")
     (home / "state/soft").symlink_to(home / "soft")
     (home / "state/hard").hardlink_to(home / "hard")
     assert visit(home, 0) == "2"
     assert [file.stat().st_uid for file in files] == [0, 0, 0, 0]
+
+
+def test_a_forked_child_runs_the_exit_handlers_of_its_parent(tmp_path):
+    program = """
+import ctypes, os, sys, distkv
+libc = ctypes.CDLL(None)
+libc.__cxa_atexit(libc.puts, b"handler", None)
+db = distkv.open(sys.argv[1])
+if os.fork() == 0: libc.exit(0)
+os._exit(os.wait()[1] != 0)
+"""
+    assert run(program, tmp_path) == "handler"
+
+
+def test_an_exit_without_finalization_drains():
+    program = """
+import ctypes, sys, distkv
+node = distkv.Node(join=[sys.argv[1]], ephemeral=True)
+print(len(node.client().members()), flush=True)
+ctypes.PyDLL(None).exit(0)
+"""
+    with distkv.Node(partitions=1) as first:
+        assert run(program, first.address) == "2"
+        assert len(first.client().members()) == 1
 
 
 def test_a_second_interpreter_is_refused_and_leaves_the_first_alone(tmp_path):

@@ -3,8 +3,10 @@
 import signal
 import sysconfig
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import distkv
 import pytest
 from nodes import free_address
 from processes import spawn, wait_until
@@ -81,6 +83,25 @@ def test_uwsgi(root, flags, kind):
         assert master.wait(50) == 0
 
 
+@pytest.mark.parametrize("flags", ["", "--lazy-apps"], ids=["master", "busy worker"])
+def test_uwsgi_drains_on_sigterm(root, flags):
+    address = free_address()
+    with distkv.Node(root / "peer", partitions=1) as peer:
+        write_site(root, f"distkv://{root}/data?listen={free_address()}&join={peer.address}&ephemeral=true")
+        flags += f" --master --die-on-term --enable-threads --http-socket={address} --module=shop"
+        with (
+            spawn("uwsgi_python3", *flags.split(), f"--pythonpath={PACKAGES}", cwd=root) as master,
+            ThreadPoolExecutor() as pool,
+        ):
+            wait_until(lambda: get(address)[0] == 200, "the site")
+            assert len(peer.client().members()) == 2
+            pool.submit(get, address, "/slow")
+            wait_until((root / "slow").exists, "the slow request")
+            master.terminate()
+            assert master.wait(50) == 0
+        assert len(peer.client().members()) == 1
+
+
 def test_uwsgi_starts_a_member_without_a_request(root):
     member = free_address()
     (root / "shop.py").write_text(
@@ -130,7 +151,7 @@ def test_mod_wsgi_with_a_daemon_for_each_site(root):
     write_site(root, f"{root}/data")
     for name, path in [("second", "/second"), ("first", "/")]:
         sites += [f"WSGIDaemonProcess {name} python-path={root}:{PACKAGES}"]
-        sites += [f"WSGIScriptAlias {path} {root}/shop.wsgi process-group={name}"]
+        sites += [f"WSGIScriptAlias {path} {root}/shop.wsgi process-group={name} application-group=%{{GLOBAL}}"]
     with apache(root, address, sites) as server:
         with under_load(address) as load:
             for generation in range(1, 4):

@@ -13,7 +13,7 @@ use std::{fs, io, thread};
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpgid, getpgrp, getpid, getppid, kill_process,
-    kill_process_group, setsid, wait,
+    kill_process_group, setsid, test_kill_process_group, wait,
 };
 
 use crate::platform;
@@ -131,7 +131,9 @@ impl Session {
             processes().filter(|(_, it)| it.session == Some(self.leader) && !it.is_zombie);
         let mut groups = HashSet::<Pid>::from_iter(members.filter_map(|(_, it)| it.group));
         // Without /proc, at least the child's group is known.
-        groups.extend(self.status.is_none().then_some(self.leader));
+        let runs = self.status.is_none()
+            || processes().next().is_none() && test_kill_process_group(self.leader).is_ok();
+        groups.extend(runs.then_some(self.leader));
         let is_first = !self.is_terminating();
         let elapsed = self.terminated.get_or_insert_with(Instant::now).elapsed();
         if is_first || elapsed >= GRACE {
@@ -168,6 +170,17 @@ fn spawn(command: &mut Command, new_session: bool) -> io::Result<Pid> {
         command.pre_exec(prepare)
     };
     Ok(Pid::from_child(&command.spawn()?))
+}
+
+/// Whether this process ignores a signal, as it does SIGHUP under `nohup`. Children inherit that.
+pub fn is_ignored(signal: i32) -> bool {
+    // SAFETY: zeros are a valid `sigaction`, and without a new action the call only reads the current one.
+    #[allow(unsafe_code)]
+    unsafe {
+        let mut action = std::mem::zeroed::<libc::sigaction>();
+        libc::sigaction(signal, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 fn shell_status(status: WaitStatus) -> u8 {

@@ -16,13 +16,6 @@ pub struct Received {
     pub from_kernel: bool,
 }
 
-/// Whether this process ignores a signal, as it does SIGHUP under `nohup`. False without `/proc`.
-pub fn is_ignored(number: c_int) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap_or_default();
-    u128::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & (1 << (number - 1)) != 0)
-}
-
 /// The receiving thread; dropping this stops it.
 pub struct Listener {
     signals: Handle,

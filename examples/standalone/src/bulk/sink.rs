@@ -54,9 +54,10 @@ impl Sink {
 
 /// Whether the reader of a pipe, socket or terminal has closed it. Does not write or block.
 pub fn is_closed(output: &impl AsFd) -> bool {
-    let mut polled = [PollFd::new(output, PollFlags::empty())];
-    // With no events requested, only errors and hang-ups are reported.
-    poll(&mut polled, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
+    // macOS reports nothing unless an event is requested.
+    let mut polled = [PollFd::new(output, PollFlags::OUT)];
+    poll(&mut polled, Some(&Timespec::default())).is_ok()
+        && polled.iter().any(|it| it.revents().intersects(PollFlags::HUP | PollFlags::ERR))
 }
 
 fn taken(out: &mut impl Write, bytes: &[u8]) -> Result<bool> {

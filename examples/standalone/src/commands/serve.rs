@@ -75,7 +75,10 @@ impl Serve {
 /// Raises the soft limit on open files to the hard one. Only the program does so: a host process owns its limits.
 fn raise_descriptor_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, maximum });
+    // The hard limit is infinite on macOS, which may refuse a soft limit above OPEN_MAX.
+    let fallback = getrlimit(Resource::Nofile).current.map(|current| current.max(10_240));
+    if let Err(error) = set(maximum).or_else(|_| set(fallback)) {
         tracing::warn!(%error, "the limit on open files was not raised");
     }
 }

@@ -14,7 +14,7 @@ type Handler = extern "C" fn(c_int, *mut c_void);
 /// Makes it safe to exit with an open database. Call it before opening one.
 pub(in crate::api) fn watch() {
     #[cfg(feature = "rocksdb")]
-    if !option_env!("ROCKSDB_LIB_DIR").is_some_and(|dir| dir.contains("-no-destructors")) {
+    if has_destructors() {
         extern "C" fn end_if_open(status: c_int, argument: *mut c_void) {
             if threads::begin_exit() {
                 end(status, argument);
@@ -29,9 +29,15 @@ pub(in crate::api) fn watch() {
     }
 }
 
-/// Makes `exit` skip all handlers that are registered so far.
+fn has_destructors() -> bool {
+    !option_env!("ROCKSDB_LIB_DIR").is_some_and(|dir| dir.contains("-no-destructors"))
+}
+
+/// Makes `exit` skip all handlers that are registered so far, if RocksDB's destructors are among them.
 pub(super) fn skip_earlier_handlers() {
-    register(end);
+    if has_destructors() {
+        register(end);
+    }
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

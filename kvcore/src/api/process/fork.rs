@@ -4,7 +4,7 @@
 //! generation counter that identifies inherited handles: they return `Forked`, and their resources are leaked
 //! instead of dropped.
 //!
-//! At exit RocksDB joins background threads that the child does not have, which is undefined behaviour and
+//! At exit a RocksDB with static destructors joins background threads that the child does not have, which is undefined behaviour and
 //! crashes in practice. The child therefore installs an exit handler that flushes the C streams and ends the
 //! process with its exit status before RocksDB's handler runs. Handlers that the child registered have run by
 //! then; those registered before the fork belong to the parent and do not run.

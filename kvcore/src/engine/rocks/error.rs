@@ -101,6 +101,8 @@ fn classify_open(text: &str) -> (Kind, &'static str) {
             Kind::InvalidArgument,
             "data directory is in use by another process or already open in this one",
         )
+    } else if text.contains("Permission denied") {
+        (classify(text), "data directory cannot be opened; give it to this user with `chown -R`")
     } else {
         (classify(text), "data directory cannot be opened")
     }

@@ -105,7 +105,7 @@ impl RocksEngine {
     pub fn open(dir: &Path, options: RocksOptions) -> Result<RocksEngine> {
         options.validate()?;
         prepare(dir).map_err(|error| error.with("directory", dir.display()))?;
-        let threads = InUse::new()?;
+        let threads = InUse::new(options.background_jobs)?;
         let (options, families) = options.build()?;
         let rocks = Rocks::open_cf_descriptors(&options, dir, families)
             .map_err(|error| error::on_open(error, dir))?;

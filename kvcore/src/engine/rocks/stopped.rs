@@ -37,7 +37,7 @@ impl StoppedEngine {
             return Err(Error::new(Kind::Corruption, "the data directory has no file CURRENT")
                 .with("directory", dir.display()));
         }
-        let threads = InUse::new()?;
+        let threads = InUse::new(options::RocksOptions::default().background_jobs)?;
         let (options, families) = options::of_stopped();
         let rocks = Rocks::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|error| error::on_open(error, dir))?;

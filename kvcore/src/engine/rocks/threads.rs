@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use rocksdb::Env;
 
+use crate::types::os::name_new_threads;
 use crate::types::{Error, Kind, Result};
 
 /// How long a fork waits for idle threads to end.
@@ -58,7 +59,7 @@ fn pools() -> MutexGuard<'static, Pools> {
 pub(super) struct InUse(());
 
 impl InUse {
-    pub(super) fn new() -> Result<InUse> {
+    pub(super) fn new(background_jobs: u32) -> Result<InUse> {
         check()?;
         let mut pools = pools();
         if pools.exiting {
@@ -67,6 +68,14 @@ impl InUse {
         pools.databases += 1;
         if pools.threads == Threads::NotStarted {
             pools.threads = Threads::Running;
+        }
+        // RocksDB names its threads only with glibc, so they are started here. It gives a quarter of the jobs to flushes.
+        if cfg!(target_env = "musl")
+            && let Some([low, high]) = list()
+        {
+            let jobs = background_jobs as usize;
+            let flushes = (jobs / 4).max(1);
+            resize([low.len().max(jobs.saturating_sub(flushes)), high.len().max(flushes)]);
         }
         Ok(InUse(()))
     }
@@ -83,10 +92,12 @@ pub(crate) fn check() -> Result<()> {
     if pools().threads != Threads::Lost {
         return Ok(());
     }
-    Err(Error::new(
-        Kind::Forked,
-        "cannot open a node on disk in a process that was forked while the storage engine was running; close all stores before forking, open them only afterwards, or spawn the process instead",
-    ))
+    let remedy = match cfg!(target_os = "linux") {
+        true => "close all stores before forking, open them only afterwards",
+        false => "open stores only after forking",
+    };
+    let cause = "cannot open a node on disk in a process that was forked while the storage engine was running";
+    Err(Error::new(Kind::Forked, format!("{cause}; {remedy}, or spawn the process instead")))
 }
 
 /// Creates the pools, without threads.
@@ -158,7 +169,7 @@ fn list() -> Option<[Vec<PathBuf>; 2]> {
 fn resize(sizes: [usize; 2]) {
     let [low, high] = sizes.map(|size| size.try_into().unwrap_or(1));
     if let Ok(mut env) = Env::new() {
-        env.set_low_priority_background_threads(low);
-        env.set_high_priority_background_threads(high);
+        name_new_threads("rocksdb:low", || env.set_low_priority_background_threads(low));
+        name_new_threads("rocksdb:high", || env.set_high_priority_background_threads(high));
     }
 }

@@ -117,7 +117,8 @@ impl Node {
         drop(core);
         let closed = close(storage.clone()).await;
         let released = release(storage).await;
-        drop(directory);
+        // As root, this lists the directory.
+        tokio::task::spawn_blocking(move || drop(directory)).await.unwrap_or(());
         closed.and(released)
     }
 }

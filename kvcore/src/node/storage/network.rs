@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::identity::Identity;
 use crate::types::config::{DEFAULT_LISTEN, NodeOptions, TlsConfig};
-use crate::types::os::{host_name, replace_file};
+use crate::types::os::{machine_id, replace_file};
 use crate::types::{Error, Kind, Result};
 
 pub(crate) const NAME: &str = "distkv-network.json";
@@ -37,9 +37,9 @@ struct Record {
     drain_timeout: Option<Duration>,
 }
 
-/// A hash of the host name and the inode. The device number may change in a reboot.
+/// A hash of the machine's id and the inode. The device number may change in a reboot.
 fn origin(dir: &Path) -> Result<String> {
-    Ok(format!("{:016x}", xxh3_64_with_seed(host_name().as_bytes(), fs::metadata(dir)?.ino())))
+    Ok(format!("{:016x}", xxh3_64_with_seed(&machine_id(), fs::metadata(dir)?.ino())))
 }
 
 fn load(dir: &Path) -> Option<Record> {

@@ -98,10 +98,12 @@ impl Security {
             _ if self.same_user_only
                 && !os_user::is_same(self.lookup.clone(), local, peer).await =>
             {
-                Err(Error::new(
-                    Kind::PermissionDenied,
-                    "this store serves only the OS user that opened it; open it with `listen` to share it",
-                ))
+                let message = if cfg!(target_vendor = "apple") {
+                    "this store cannot identify the OS user of a connection; open it as a shared store and connect to its directory, or open it with `listen`"
+                } else {
+                    "this store serves only the OS user that opened it; open it with `listen` to share it"
+                };
+                Err(Error::new(Kind::PermissionDenied, message))
             }
             _ => Ok(Principal::Trusted),
         };

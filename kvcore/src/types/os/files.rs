@@ -5,16 +5,18 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::ownership::{copy_owner, inherit_owner};
+use super::ownership::{copy_owner, earliest_creation, inherit_owner};
 use crate::types::{Error, Kind, Result};
 
 /// Creates a directory that only its owner can enter.
 pub(crate) fn create_private_dir(path: &Path) -> io::Result<()> {
+    earliest_creation();
     DirBuilder::new().mode(0o700).create(path).map(|()| inherit_owner(path))
 }
 
 /// Options that open a file for writing, and create it for its owner alone if it is missing.
 pub(crate) fn private_file() -> OpenOptions {
+    earliest_creation();
     let mut options = File::options();
     options.write(true).create(true).truncate(false).mode(0o600);
     options

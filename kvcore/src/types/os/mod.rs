@@ -3,12 +3,15 @@
 //! - `files` creates private files, replaces files atomically, and detects a directory that was moved.
 //! - `inheritance` keeps locks and sockets out of forked children.
 //! - `ownership` gives the files that root creates to the owner of their directory.
-//! - `platform` holds the calls that differ between operating systems.
+//! - `platform` holds the calls that differ between operating systems, and `apple` the unsafe ones among them.
 //! - `resources` reads the limits on memory and file descriptors, and CPU times.
 //! - `warning` writes warnings to the log or to stderr.
 //!
 //! All calls may block, and none changes a setting of the host process.
 
+#[cfg(target_vendor = "apple")]
+#[allow(unsafe_code)]
+mod apple;
 mod files;
 mod inheritance;
 mod ownership;
@@ -19,7 +22,11 @@ mod warning;
 pub(crate) use files::{PinnedPath, create_private_dir, private_file, replace_file};
 pub(crate) use inheritance::{LockFile, NotInherited};
 pub(crate) use ownership::inherit_owner;
-pub(crate) use platform::{allocate, boot_id, boot_time, host_name, process_name, thread_id};
+#[cfg(feature = "rocksdb")]
+pub(crate) use platform::name_new_threads;
+pub(crate) use platform::{
+    allocate, boot_id, boot_time, host_name, machine_id, process_name, thread_id,
+};
 pub(crate) use resources::{
     cgroup_memory, descriptor_limit, idle_time, reserved_descriptors, runnable_time,
 };

@@ -2,14 +2,14 @@
 //! service out of its files.
 //!
 //! That owner can replace any entry at any time. So changes go through descriptors, never follow a symbolic or hard link,
-//! and skip files that are older than this process's own.
+//! and skip files that were created before this process's first.
 //! Errors are ignored, as on a file system without owners: the process can use its own files either way.
 
 use std::ffi::OsStr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use rustix::fs::{
     AtFlags, Dir, FileType, Gid, Mode, OFlags, Stat, Uid, fchown, fstat, open, openat, statat,
@@ -17,11 +17,19 @@ use rustix::fs::{
 use rustix::io::Result;
 use rustix::time::{ClockId, clock_gettime};
 
+use super::platform::creation_time;
+
 /// More levels than a data directory has.
 const DEPTH: usize = 4;
-/// How much older than the first call its file may be.
-const SLACK_SECONDS: i64 = 10;
 const READ: OFlags = OFlags::RDONLY.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK);
+
+/// The earliest time that a file of this process can have, in seconds. Call it before creating one.
+pub(super) fn earliest_creation() -> i64 {
+    static EARLIEST: AtomicI64 = AtomicI64::new(i64::MAX);
+    // File systems use a coarser clock, and the wall clock can step back.
+    let now = clock_gettime(ClockId::Realtime).tv_sec - 1;
+    EARLIEST.fetch_min(now, Ordering::Relaxed).min(now)
+}
 
 /// Applies to a file or directory, and to everything below it. Does nothing unless this process is root.
 pub(crate) fn inherit_owner(path: &Path) {
@@ -39,16 +47,11 @@ pub(super) fn copy_owner(from: &OsStr, path: &Path) {
 }
 
 fn copy(parent: &OwnedFd, from: &OsStr, name: &OsStr, depth: usize) -> Result<()> {
-    static BEGAN: OnceLock<i64> = OnceLock::new();
     let owner = statat(parent, from, AtFlags::SYMLINK_NOFOLLOW)?;
-    let began = *BEGAN.get_or_init(|| clock_gettime(ClockId::Realtime).tv_sec - SLACK_SECONDS);
     let kind = |it: &Stat| FileType::from_raw_mode(it.st_mode);
     let changes = |it: &Stat| {
         let has_one_name = kind(it).is_dir() || kind(it).is_file() && it.st_nlink == 1;
-        it.st_uid == 0
-            && owner.st_uid != 0
-            && has_one_name
-            && i128::from(it.st_mtime) >= began.into()
+        it.st_uid == 0 && owner.st_uid != 0 && has_one_name
     };
     let listed = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
     if !changes(&listed) && !kind(&listed).is_dir() {
@@ -56,7 +59,8 @@ fn copy(parent: &OwnedFd, from: &OsStr, name: &OsStr, depth: usize) -> Result<()
     }
     let entry = openat(parent, name, READ | OFlags::NOFOLLOW, Mode::empty())?;
     let opened = fstat(&entry)?;
-    if changes(&opened) {
+    let created = creation_time(&entry).map_or(opened.st_mtime.into(), i128::from);
+    if changes(&opened) && created >= earliest_creation().into() {
         fchown(&entry, Some(Uid::from_raw(owner.st_uid)), Some(Gid::from_raw(owner.st_gid)))?;
     }
     if kind(&opened).is_dir() && depth > 0 {

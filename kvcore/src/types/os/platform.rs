@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod calls {
-    use rustix::fs::{FallocateFlags, fallocate};
+    use rustix::fs::{AtFlags, FallocateFlags, StatxFlags, fallocate, statx};
     use rustix::time::ClockId;
 
     pub(super) const BOOT_CLOCK: ClockId = ClockId::Boottime;
@@ -25,6 +25,11 @@ mod calls {
         Some(nix::unistd::gettid().as_raw())
     }
 
+    pub(super) fn creation_time(file: &std::os::fd::OwnedFd) -> Option<i64> {
+        let status = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME).ok()?;
+        (status.stx_mask & StatxFlags::BTIME.bits() != 0).then_some(status.stx_btime.tv_sec)
+    }
+
     pub(super) fn allocate(file: &std::fs::File, size: u64) -> rustix::io::Result<()> {
         rustix::io::retry_on_intr(|| fallocate(file, FallocateFlags::empty(), 0, size))
     }
@@ -38,11 +43,15 @@ mod calls {
     pub(super) const BOOT_CLOCK: ClockId = ClockId::Monotonic;
 
     pub(super) fn boot_id() -> Option<Vec<u8>> {
-        None
+        crate::types::os::apple::boot_id()
     }
 
     pub(super) fn thread_id() -> Option<i32> {
         None
+    }
+
+    pub(super) fn creation_time(file: &std::os::fd::OwnedFd) -> Option<i64> {
+        Some(rustix::fs::fstat(file).ok()?.st_birthtime)
     }
 
     /// APFS is copy-on-write, so allocating ahead would guarantee nothing.
@@ -67,9 +76,33 @@ pub(crate) fn thread_id() -> Option<i32> {
     calls::thread_id()
 }
 
+/// When a file was created, in seconds since the epoch, if its file system records that.
+pub(super) fn creation_time(file: &std::os::fd::OwnedFd) -> Option<i64> {
+    calls::creation_time(file)
+}
+
+/// Gives a name to the threads that `spawn` starts without naming them. On Linux, they inherit the calling thread's.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn name_new_threads(name: &str, spawn: impl FnOnce()) {
+    const NAME: &str = "/proc/thread-self/comm";
+    let Ok(own) = std::fs::read(NAME) else { return spawn() };
+    std::fs::write(NAME, name).unwrap_or(());
+    spawn();
+    std::fs::write(NAME, own.strip_suffix(b"\n").unwrap_or(&own)).unwrap_or(());
+}
+
 /// The name of this machine.
 pub(crate) fn host_name() -> String {
     nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}
+
+/// Tells this machine from others. That is its name, except on macOS, where the name can change with the network.
+pub(crate) fn machine_id() -> Vec<u8> {
+    #[cfg(target_os = "macos")]
+    if let Some(id) = super::apple::machine_id() {
+        return id;
+    }
+    host_name().into_bytes()
 }
 
 /// This process as `PID@HOST`.

@@ -16,7 +16,6 @@ use crate::args::endpoints::Target;
 use crate::args::{seconds, ttl};
 use crate::child::{self, Session};
 use crate::logging::{self, LogFormat};
-use crate::signals;
 
 /// How often the processes of a command are checked while they are being terminated.
 const POLL: Duration = Duration::from_millis(50);
@@ -67,7 +66,7 @@ impl Work {
         logging::begin_queued("off,distkv::usage=warn,distkv::queue=info", LogFormat::Text)?;
         let (client, _) = self.target.connect()?;
         // The terminal's signals do not reach the commands. `nohup` ignores SIGHUP.
-        let others = [SIGHUP, SIGQUIT].into_iter().filter(|signal| !signals::is_ignored(*signal));
+        let others = [SIGHUP, SIGQUIT].into_iter().filter(|signal| !child::is_ignored(*signal));
         let events = Events::including(&Vec::from_iter(others))?;
         let names = Vec::from_iter(self.names.iter().cloned().map(bytes));
         let worker = client.worker(&names, self.options())?;
