@@ -1,5 +1,6 @@
 """Caches with `fail_open` during an outage."""
 
+import asyncio
 import threading
 
 import distkv
@@ -47,6 +48,7 @@ def test_django_skips_the_store_until_it_is_back(down, service, caplog, monkeypa
         cache.delete_many(iter("k"))
         assert [cache.add("k", 1), cache.touch("k"), cache.delete("k"), cache.has_key("k")] == [False] * 4
         assert (cache.get_many("k"), cache.set_many({"k": 1}), cache.get_or_set("k", 2)) == ({}, ["k"], 2)
+        assert asyncio.run(cache.aset_many({"k": 1})) == ["k"]
         with pytest.raises(ValueError, match="not in the cache"):
             cache.incr("k")
     assert len(probes()) == 1
@@ -58,10 +60,33 @@ def test_django_skips_the_store_until_it_is_back(down, service, caplog, monkeypa
     until(lambda: cache.set("k", 3) or cache.get("k") == 3)
 
 
+def test_another_cluster_at_the_address_is_an_outage(down, service):
+    service.enter_context(distkv.Node(listen=service.address(0), partitions=1))
+    with pytest.raises(distkv.WrongClusterError):
+        until(lambda: down.get("k"))
+    assert not cachelib.Cache(down, fail_open=True).set("k", 1)
+
+
 def test_a_stalled_probe_does_not_keep_the_cache_off(down, service, monkeypatch):
     monkeypatch.setattr(_breaker._Probe, "_run", lambda *_: None)
     cache = cachelib.Cache(down, fail_open=True)
     assert not cache.set("k", 1)
+    start(service)
+    until(lambda: cache.set("k", 1))
+
+
+def test_a_uwsgi_master_skips_the_store_without_a_thread(down, service, monkeypatch):
+    after_fork = []
+    monkeypatch.setattr(_breaker, "_STALL_SECONDS", 600)
+    monkeypatch.setattr(_breaker._uwsgi, "forks_workers", lambda: True)
+    monkeypatch.setattr(_breaker._uwsgi, "in_each_worker", after_fork.append)
+    cache = cachelib.Cache(down, fail_open=True)
+    assert not cache.set("k", 1)
+    monkeypatch.setattr(cache._store, "key", lambda _: pytest.fail("the store was called"))
+    assert not cache.set("k", 1)
+    assert (len(after_fork), probes()) == (1, [])
+    monkeypatch.undo()
+    after_fork[0]()
     start(service)
     until(lambda: cache.set("k", 1))
 

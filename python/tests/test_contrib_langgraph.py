@@ -156,6 +156,17 @@ def test_a_collection_keeps_the_chunks_of_a_concurrent_write(db, own, name):
     assert records.get(key) == record
 
 
+def test_repeated_collections_do_not_starve_a_write(db, own):
+    records, record = Records(db, own, [b"c/"]), Record(b"head", [b"part"])
+    client = Interrupted(db, None, None)
+    client.commit = lambda *arguments: records.collect_garbage() or db.commit(*arguments)
+    Records(client, own, [b"c/"]).put(own + b"c/1", record, None)
+    assert records.get(own + b"c/1") == record
+    db.delete(own + b"c/1")
+    records.collect_garbage()
+    assert db.count(prefix=own) == 0
+
+
 def test_a_missing_chunk_is_an_error_unless_its_record_is_gone(db, own):
     records, key = Records(db, own, [b"c/"]), own + b"c/1"
     records.put(key, Record(b"head", [b"part"]), None)

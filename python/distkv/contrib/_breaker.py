@@ -4,6 +4,7 @@ After a call has failed, a thread probes the store until it answers. Meanwhile c
 Such a thread also makes the first connection, which can take much longer than a call.
 """
 
+import functools
 import logging
 import os
 import threading
@@ -21,7 +22,7 @@ from ._namespace import Namespace
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
-_OUTAGE = (distkv.UnavailableError, distkv.TimeoutError, distkv.OverloadedError)
+_OUTAGE = (distkv.UnavailableError, distkv.TimeoutError, distkv.OverloadedError, distkv.WrongClusterError)
 # If the first probe succeeds this quickly, only one call has failed, for example on a busy key.
 _GRACE_SECONDS = 0.25
 _RETRY_SECONDS = 0.2
@@ -63,6 +64,10 @@ class Breaker:
             return function(*args, **kwargs)
         except _OUTAGE as error:
             probe = _Probe(store, begun).start()
+            # No thread may run there, so calls skip the store until the probe counts as stalled.
+            if _uwsgi.forks_workers():
+                _probes[store] = probe
+                _clear_in_uwsgi_workers()
             # Only the text: error reports collect a traceback's variables, which may hold a token.
             probe.cause = str(error)
             probe.report()
@@ -135,6 +140,11 @@ class _Probe:
             self._failed(begun)
             return False
         return True
+
+
+@functools.cache
+def _clear_in_uwsgi_workers() -> None:
+    _uwsgi.in_each_worker(_probes.clear)
 
 
 def _outage(store: Namespace) -> _Probe | None:

@@ -28,6 +28,7 @@ _CHUNKS_PER_READ = 16
 _DELETES_PER_COMMIT = 1000
 _WRITE_ATTEMPTS = 100
 _COLLECT_ATTEMPTS = 5
+_PAUSE_SECONDS = 60
 
 
 class Record(NamedTuple):
@@ -66,6 +67,7 @@ class Records:
         self._kinds = [prefix + kind for kind in kinds]
         self._chunks = prefix + b"v/"
         self._generations = prefix + b"g/"
+        self._pause = self._generations + b"pause"
 
     def get(self, key: bytes, *, parts: bool = True) -> Record | None:
         return self._get(key, parts)[0]
@@ -107,7 +109,7 @@ class Records:
 
     def put(self, key: bytes, record: Record, similar: bytes | None) -> None:
         """Stores a record atomically. The chunks that the record at `similar` has are not sent again."""
-        _retrying(_WRITE_ATTEMPTS, lambda: self._write(key, record, similar, None))
+        self._retry_write(lambda: self._write(key, record, similar, None))
 
     def update(self, key: bytes, change: Callable[[bytes | None], bytes]) -> None:
         """Atomically replaces the head of a record without parts."""
@@ -116,7 +118,19 @@ class Records:
             record, revision = self._get(key, parts=False)
             self._write(key, Record(change(record.head if record else None)), None, revision)
 
-        _retrying(_WRITE_ATTEMPTS, attempt)
+        self._retry_write(attempt)
+
+    def _retry_write(self, attempt: Callable[[], None]) -> None:
+        """Repeated conflicts pause the collector, which could otherwise delete the chunks of every attempt."""
+        with suppress(distkv.ConflictError):
+            return _retrying(2, attempt)
+
+        def paused() -> None:
+            self._client.put(self._pause, b"", ttl=_PAUSE_SECONDS)
+            attempt()
+
+        _retrying(_WRITE_ATTEMPTS, paused)
+        self._client.delete(self._pause)
 
     def _write(self, key: bytes, record: Record, similar: bytes | None, revision: int | None) -> None:
         if not record.parts and len(record.head) <= _VALUE_BYTES:
@@ -174,7 +188,7 @@ class Records:
     def collect_garbage(self) -> None:
         """Deletes the chunks that no record names. If writers keep interfering, they stay until the next call."""
         with suppress(distkv.ConflictError):
-            _retrying(_COLLECT_ATTEMPTS, self._collect)
+            _retrying(_COLLECT_ATTEMPTS, lambda: None if self._pause in self._client else self._collect())
 
     def _collect(self) -> None:
         shards = self._client.scan(prefix=self._generations, keys_only=True)

@@ -124,6 +124,12 @@ class Cache(BaseCache):
         done = self._guard(*data).call(False, self._store.set_many, values, self.get_backend_timeout(timeout))
         return [] if done else list(data)
 
+    async def aset_many(
+        self, data: dict[Any, Any], timeout: float | None = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
+        # The inherited method reports no failed keys.
+        return await sync_to_async(self.set_many)(data, timeout, version)
+
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         keys = list(keys)
         names = [self.make_and_validate_key(key, version) for key in keys]
