@@ -5,7 +5,7 @@
 # Why not the crate's own build: it takes three times as long, and runs again for every profile and
 # every target directory. The source is the one inside the crate, so the two cannot differ.
 #
-# DISTKV_ZIG names a directory with `cc` and `c++` to use instead of clang; see package.sh.
+# DISTKV_ZIG names a directory with a `toolchain.cmake` to use instead of clang; see package.sh.
 set -euo pipefail
 
 manifest=${1:-$(dirname "$0")/../Cargo.toml}
@@ -29,11 +29,21 @@ read -r version source < <(source_of_crate)
 # Each function has a section of its own, so that the linker leaves out what nobody calls: a sixth of the library.
 # The name says both, because an archive without them may lie in an older cache.
 compiled=$cache/rocksdb-$version-$(uname -m)-pic-sections
-cc=clang cxx=clang++ cpu=x86-64-v2 # SSE4.2: hardware CRC32C
-if [ -n "${DISTKV_ZIG:-}" ]; then
-    cc=$DISTKV_ZIG/cc cxx=$DISTKV_ZIG/c++ cpu=x86_64_v2 compiled+=-${DISTKV_ZIG##*/}
-fi
 target=$compiled-no-destructors
+flags='-ffunction-sections -fdata-sections'
+tools=(-DCMAKE_C_COMPILER=clang -DCMAKE_CXX_COMPILER=clang++)
+portable=1
+if [ -n "${DISTKV_ZIG:-}" ]; then
+    # Zig's clang is new enough to leave out the destructors itself, and objcopy reads only this machine's format.
+    target=$cache/rocksdb-$version-${DISTKV_ZIG##*/}-no-destructors
+    compiled=$target
+    flags+=' -fc++-static-destructors=thread-local'
+    flags+=' -fvisibility=hidden' # Zig's linker for macOS ignores the list of exports
+    tools=("-DCMAKE_TOOLCHAIN_FILE=$DISTKV_ZIG/toolchain.cmake")
+    [[ ${DISTKV_ZIG##*/} != *x86_64* ]] || portable=x86_64_v2
+elif [ "$(uname -m)" = x86_64 ]; then
+    portable=x86-64-v2 # SSE4.2: hardware CRC32C
+fi
 if [ -f "$target/lib/librocksdb.a" ]; then
     printf '%s\n' "$target"
     exit 0
@@ -49,21 +59,18 @@ if [ -f "$target/lib/librocksdb.a" ]; then
 fi
 
 if [ ! -f "$compiled/lib/librocksdb.a" ]; then
-    portable=1
-    [ "$(uname -m)" = x86_64 ] && portable=$cpu
-
     build=$compiled.build
     printf 'building RocksDB (%s) once into %s: about 6 minutes on 2 cores\n' "$version" "$compiled" >&2
     mkdir -p "$build/lz4"
     # Apart from the machine's other headers, which belong to its own glibc.
     cp "$(pkg-config --variable=includedir liblz4)"/lz4*.h "$build/lz4/"
     cmake -S "$source/rocksdb" -B "$build" -G Ninja \
-        -DCMAKE_BUILD_TYPE=Release -DCMAKE_C_COMPILER="$cc" -DCMAKE_CXX_COMPILER="$cxx" \
+        -DCMAKE_BUILD_TYPE=Release "${tools[@]}" \
         -Dlz4_INCLUDE_DIRS="$build/lz4" -Dlz4_LIBRARIES="$(pkg-config --variable=libdir liblz4)/liblz4.a" \
         -DWITH_GFLAGS=OFF -DWITH_LIBURING=OFF -DWITH_TESTS=OFF -DWITH_ALL_TESTS=OFF -DWITH_TOOLS=OFF \
         -DWITH_CORE_TOOLS=OFF -DWITH_BENCHMARK_TOOLS=OFF -DWITH_TRACE_TOOLS=OFF \
         -DROCKSDB_BUILD_SHARED=OFF -DWITH_LZ4=ON -DPORTABLE="$portable" -DFAIL_ON_WARNINGS=OFF \
-        -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_CXX_FLAGS='-ffunction-sections -fdata-sections' \
+        -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_CXX_FLAGS="$flags" \
         -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=12 >"$build.log" 2>&1 &&
         ninja -C "$build" rocksdb >>"$build.log" 2>&1 || {
         tail -n 40 "$build.log" >&2
@@ -77,6 +84,11 @@ if [ ! -f "$compiled/lib/librocksdb.a" ]; then
     cp "$build/librocksdb.a" "$compiled/lib/librocksdb.a.new"
     mv "$compiled/lib/librocksdb.a.new" "$compiled/lib/librocksdb.a"
     rm -rf "$build" "$build.log"
+fi
+
+if [ "$compiled" = "$target" ]; then
+    printf '%s\n' "$target"
+    exit 0
 fi
 
 # RocksDB's static objects must outlive exit(): the host may close a node in a later exit handler, or still be opening one

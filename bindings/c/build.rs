@@ -8,5 +8,8 @@ fn main() {
         // The library's threads may still be on their way out when a host calls dlclose: never unmap
         // the code under them.
         println!("cargo::rustc-cdylib-link-arg=-Wl,-z,nodelete");
+    } else if std::env::var("CARGO_CFG_TARGET_VENDOR").as_deref() == Ok("apple") {
+        // The default is the path in the build directory. A library with thread-local variables is never unloaded there.
+        println!("cargo::rustc-cdylib-link-arg=-Wl,-install_name,@rpath/libdistkv.dylib");
     }
 }
