@@ -4,7 +4,6 @@ After a call has failed, a thread probes the store until it answers. Meanwhile c
 Such a thread also makes the first connection, which can take much longer than a call.
 """
 
-import functools
 import logging
 import os
 import threading
@@ -34,6 +33,7 @@ _STALL_SECONDS = 2.0
 _probes: "dict[Namespace, _Probe]" = {}
 # A forked child has none of the threads.
 os.register_at_fork(after_in_child=_probes.clear)
+_has_uwsgi_hook = False
 
 _log = logging.getLogger("distkv.usage")
 
@@ -142,9 +142,11 @@ class _Probe:
         return True
 
 
-@functools.cache
 def _clear_in_uwsgi_workers() -> None:
-    _uwsgi.in_each_worker(_probes.clear)
+    global _has_uwsgi_hook
+    if not _has_uwsgi_hook:
+        _has_uwsgi_hook = True
+        _uwsgi.in_each_worker(_probes.clear)
 
 
 def _outage(store: Namespace) -> _Probe | None:
