@@ -130,7 +130,8 @@ class Records:
             attempt()
 
         _retrying(_WRITE_ATTEMPTS, paused)
-        self._client.delete(self._pause)
+        with suppress(distkv.Error):  # the write has committed, and the key expires
+            self._client.delete(self._pause)
 
     def _write(self, key: bytes, record: Record, similar: bytes | None, revision: int | None) -> None:
         if not record.parts and len(record.head) <= _VALUE_BYTES:
