@@ -19,15 +19,19 @@ EXTENSION = "distkv/_native.abi3.so"
 
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory):
-    """The contents of each target's tarball and wheel."""
-    directories = {target: tmp_path_factory.mktemp(target) for target in (ARM, MUSL, MACOS)}
-    for target, directory in directories.items():
-        (tarball,) = DIST.glob(f"package-{target}/distkv-*.tar.gz")
-        (wheel,) = DIST.glob(f"package-{target}/*.whl")
-        run("tar", "-xf", tarball, "--strip-components=1", "-C", directory)
-        with zipfile.ZipFile(wheel) as archive:
-            archive.extractall(directory)
-    return directories
+    """The contents of each target's tarball and wheel. A test needs only the targets that it uses."""
+
+    class Packages(dict):
+        def __missing__(self, target):
+            directory = tmp_path_factory.mktemp(target)
+            (tarball,) = DIST.glob(f"package-{target}/distkv-*.tar.gz")
+            (wheel,) = DIST.glob(f"package-{target}/*.whl")
+            run("tar", "-xf", tarball, "--strip-components=1", "-C", directory)
+            with zipfile.ZipFile(wheel) as archive:
+                archive.extractall(directory)
+            return self.setdefault(target, directory)
+
+    return Packages()
 
 
 def link_host(package, target, output):
