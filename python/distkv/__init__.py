@@ -28,6 +28,7 @@ from . import (  # noqa: F401 (used by the extension module)
     _records,
     _settings,
     _sigterm,
+    _uwsgi,
 )
 from ._by_key import ByKey
 from ._coordination import Fence, Ttl
@@ -199,3 +200,5 @@ _settings.describe(Node, _native.NODE_SETTINGS)
 atexit.register(_logs.finish)
 atexit.register(_native.close_all)
 atexit.register(_gevent.stop)
+if _uwsgi.is_master():
+    _native.close_before_uwsgi_reload()

@@ -59,6 +59,7 @@ __all__ = [
     "__version__",
     "_panic",
     "close_all",
+    "close_before_uwsgi_reload",
     "connect",
     "end_logs",
     "logs_draining",
@@ -155,6 +156,11 @@ def verify_backup(path: FilePath) -> BackupInfo:
 def close_all() -> None:
     """Closes every handle that is still open, the youngest first: clients before the nodes they were
     made from. The package calls it when the interpreter ends.
+    """
+
+def close_before_uwsgi_reload() -> None:
+    """Has uWSGI's master close all clients and nodes before it exits or reloads. A reload would close their file descriptors
+    while they run. Does nothing in other programs.
     """
 
 def run(arguments: Sequence[str]) -> int:

@@ -18,6 +18,10 @@ def forks_workers() -> bool:
     return uwsgi.worker_id() == 0 and uwsgi.masterpid() in (0, os.getpid())
 
 
+def is_master() -> bool:
+    return forks_workers() and sys.modules["uwsgi"].masterpid() != 0
+
+
 def in_each_worker(action: Callable[[], object]) -> None:
     """Calls `action` after each of uWSGI's forks."""
     try:

@@ -1,5 +1,6 @@
 //! A handle that can be closed at any time, and the list of those that are open.
 
+use std::io::Write;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -204,7 +205,10 @@ impl<R: Resource> Close for Handle<R> {
     fn stop_node(&self) {
         if R::STOPS_NODE && !self.inherited() {
             let resource = self.open.try_lock_for(EXIT_WAIT).and_then(|open| open.clone());
-            drop(resource.map(|resource| resource.close()));
+            if let Some(Err(error)) = resource.map(|resource| resource.close()) {
+                // Python's logging may be gone.
+                drop(writeln!(std::io::stderr(), "distkv: cannot close the {}: {error}", R::NAME));
+            }
         }
     }
 

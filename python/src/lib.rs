@@ -85,6 +85,7 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(backup::restore, module)?)?;
     module.add_function(wrap_pyfunction!(backup::verify_backup, module)?)?;
     module.add_function(wrap_pyfunction!(handle::close_all, module)?)?;
+    module.add_function(wrap_pyfunction!(process_exit::close_before_uwsgi_reload, module)?)?;
     module.add_function(wrap_pyfunction!(logs::take_logs, module)?)?;
     module.add_function(wrap_pyfunction!(logs::wait_for_logs, module)?)?;
     module.add_function(wrap_pyfunction!(logs::print_logs, module)?)?;

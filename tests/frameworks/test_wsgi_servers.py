@@ -102,6 +102,26 @@ def test_uwsgi_drains_on_sigterm(root, flags):
         assert len(peer.client().members()) == 1
 
 
+def test_uwsgi_closes_the_masters_node_before_a_reload(root):
+    address, log = free_address(), root / "log"
+    with distkv.Node(root / "peer", partitions=1) as peer:
+        write_site(root, f"distkv://{root}/data?listen={free_address()}&join={peer.address}&ephemeral=true")
+        flags = f"--master --enable-threads --http-socket={address} --module=shop --logto={log} --disable-logging"
+        with (
+            spawn("uwsgi_python3", *flags.split(), f"--pythonpath={PACKAGES}", cwd=root) as master,
+            under_load(address) as load,
+        ):
+            load.await_instances(1)
+            before = {member.id for member in peer.client().members()}
+            master.send_signal(signal.SIGHUP)
+            load.await_instances(2)
+            after = {member.id for member in peer.client().members()}
+            assert (len(before), len(after), len(before & after)) == (2, 2, 1)
+            slow = load.start_slow_request(root)
+            assert slow.result()[0] == 200
+    assert "panicked" not in log.read_text()
+
+
 def test_uwsgi_starts_a_member_without_a_request(root):
     member = free_address()
     (root / "shop.py").write_text(
