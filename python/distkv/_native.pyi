@@ -305,6 +305,8 @@ class Client(MutableMapping[bytes, bytes]):
         (b'apple', True, [b'fruit'])
         >>> del db["fruit"]
     """
+    def _has_local_reads(self) -> bool:
+        """Whether its node or shared store has `local_reads`."""
     def put(
         self,
         key: _Bytes,

@@ -33,6 +33,7 @@ class Settings(_TlsSettings, total=False):
     bootstrap: bool
     zone: str | None
     leader_zone: str | None
+    local_reads: bool | None
     weight: float
     start_timeout: Duration
     memory_limit: Size | None

@@ -344,6 +344,11 @@ impl Client {
         Client { handle: Arc::clone(&self.handle), bridges }
     }
 
+    /// Whether its node or shared store has `local_reads`.
+    fn _has_local_reads(&self, py: Python<'_>) -> PyResult<bool> {
+        guard(py, || Ok(self.connection(py)?.client().has_local_reads()))
+    }
+
     /// An update whose new values the caller makes, for `_next`.
     #[pyo3(signature = (key, *, ttl=None, keep_ttl=None, timeout=None))]
     fn _update(

@@ -92,6 +92,11 @@ impl Builder {
         self.set("ephemeral", ephemeral)
     }
 
+    /// Answers lease reads from this node's replicas, also as a follower. Writes then wait for this node.
+    pub fn local_reads(self, local_reads: bool) -> Builder {
+        self.set("local_reads", local_reads)
+    }
+
     /// Enables TLS and access control, with a directory that `distkv certs` has written.
     pub fn tls_dir(self, directory: impl AsRef<Path>) -> Builder {
         self.set("tls_dir", directory.as_ref().to_owned())

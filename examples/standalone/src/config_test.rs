@@ -34,6 +34,7 @@ const EVERYTHING: &str = r#"
     vnodes = 32
     zone = "z"
     leader_zone = "z"
+    local_reads = true
     weight = 2
     start_timeout = 1.5
     heartbeat_interval = 0.5
@@ -81,6 +82,7 @@ fn a_file_says_what_flags_say() {
         "--vnodes=32",
         "--zone=z",
         "--leader-zone=z",
+        "--local-reads",
         "--weight=2",
         "--start-timeout=1.5",
         "--heartbeat-interval=0.5",

@@ -21,7 +21,7 @@ use super::reconnect::{Origin, Target};
 use crate::client::{self, Found, Grouping, Router, RouterSeed, Way};
 use crate::rpc::{Peer, Pool};
 use crate::types::expiry::Expiry;
-use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision};
+use crate::types::{Change, Consistency, Error, Kind, Limits, Outcome, Result, Revision, limits};
 
 /// A value and the revision that wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +76,7 @@ pub struct Client(Arc<Inner>);
 struct Inner {
     client: client::Client,
     timeout: Duration,
+    local_reads: bool,
     closed: watch::Sender<bool>,
     /// For a client over a node: whether the node is closed.
     node_closed: Option<watch::Receiver<bool>>,
@@ -101,6 +102,11 @@ impl Client {
         self.origin().is_some_and(|origin| matches!(origin.target, Target::SharedStore(_)))
     }
 
+    /// Whether this client's node or shared store was opened with `local_reads`. False for a client of a remote cluster.
+    pub fn has_local_reads(&self) -> bool {
+        self.0.local_reads
+    }
+
     /// A thin client over a connected router.
     pub(super) fn routed(
         pool: Pool,
@@ -110,11 +116,13 @@ impl Client {
         runtime: Arc<Runtime>,
         participant: Option<Participant>,
     ) -> Client {
-        participant.iter().for_each(|it| router.set_hosted(it.node.clone()));
+        let local_reads = matches!(&target, Target::SharedStore(node) if node.local_reads);
+        participant.iter().for_each(|it| router.set_hosted(it.node.clone(), local_reads));
         let origin = Origin { target, options: options.clone(), routes: RouterSeed::of(&router) };
         Client(Arc::new(Inner {
             client: client::Client::new(Way::Routed(router), options.limits, system::seam()),
             timeout: options.timeout,
+            local_reads,
             closed: watch::Sender::new(false),
             node_closed: None,
             handle: runtime.handle().clone(),
@@ -132,12 +140,14 @@ impl Client {
         partitions: u16,
         handle: Handle,
         limits: Limits,
+        local_reads: bool,
         node_closed: watch::Receiver<bool>,
     ) -> Client {
         let client = client::Client::new(Way::Here(peer), limits, system::seam());
         Client(Arc::new(Inner {
             client: client.among(partitions),
             timeout: ClientOptions::default().timeout,
+            local_reads,
             closed: watch::Sender::new(false),
             node_closed: Some(node_closed),
             handle,
@@ -216,11 +226,15 @@ impl Client {
         options: CallOptions,
     ) -> Op<Vec<Result<Option<Entry>>>> {
         let (freshness, timeout) = (options.freshness(), self.timeout(&options));
-        self.start(move |client| async move {
+        let local = self.0.local_reads
+            && freshness.consistency == Consistency::Lease
+            && keys.len() <= limits::READ_BATCH;
+        let get = move |client: client::Client| async move {
             options.unconditional()?;
             let found = client.get_many_by(grouping, keys, freshness, timeout).await?;
             Ok(found.into_iter().map(|found| found.map(Entry::of)).collect())
-        })
+        };
+        self.begin(get, local)
     }
 
     /// Sets the values of many keys and returns their new revisions, in order. As [`batch`](Client::batch).

@@ -46,6 +46,7 @@ struct Inner {
     http: Option<String>,
     partitions: u16,
     limits: Limits,
+    local_reads: bool,
     closed: watch::Sender<bool>,
     departed: watch::Receiver<Option<Departure>>,
     handle: Handle,
@@ -102,7 +103,7 @@ impl Node {
             Err(error) => return Op::ready(Err(error)),
         };
         let handle = runtime.handle().clone();
-        let limits = config.limits.clone();
+        let (limits, local_reads) = (config.limits.clone(), config.local_reads);
         let mut supervisor = Supervisor::default();
         let start = supervisor.start(config.clone(), system::seam());
         let (start, tracked) = if drain { starts::track(&config, start) } else { (start, None) };
@@ -118,6 +119,7 @@ impl Node {
                 http: node.http_address().map(|address| address.to_string()),
                 partitions: node.partitions(),
                 limits,
+                local_reads,
                 closed: watch::Sender::new(false),
                 departed,
                 handle: handle.clone(),
@@ -193,7 +195,14 @@ impl Node {
         }
         let closed = inner.closed.subscribe();
         let (peer, limits) = (inner.peer.clone(), inner.limits.clone());
-        Ok(Client::over(peer, inner.partitions, inner.handle.clone(), limits, closed))
+        Ok(Client::over(
+            peer,
+            inner.partitions,
+            inner.handle.clone(),
+            limits,
+            inner.local_reads,
+            closed,
+        ))
     }
 
     /// Returns the status of the node and its cluster.

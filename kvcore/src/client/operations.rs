@@ -414,13 +414,14 @@ impl Client {
     ) -> impl Future<Output = Result<message::Executed>> {
         let peer = match (&self.way, partition) {
             (Way::Here(peer), _) => peer.clone(),
-            (Way::Routed(router), Some(partition)) => {
-                match router.hosted(partition, freshness.anywhere()) {
-                    Some(peer) => peer.clone(),
-                    None if freshness.anywhere() => router.holder(partition),
-                    None => router.leader(partition),
+            (Way::Routed(router), Some(partition)) => match router.hosted(partition, freshness) {
+                Some(peer) => peer.clone(),
+                None if let Some(node) = router.read_host(partition, freshness) => {
+                    router.node(node)
                 }
-            }
+                None if freshness.anywhere() => router.holder(partition),
+                None => router.leader(partition),
+            },
             (Way::Routed(router), None) => router.anybody(),
         };
         let rules = Some(self.layout.rules_version());

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::local_read_metrics::LocalReadMetrics;
 use super::storage::Storage;
 use super::storage::corruption::Damage;
 use crate::engine::{erasure, keys};
@@ -55,6 +56,7 @@ pub(super) struct Host {
     alarm: Notify,
     pub(super) reads: ReadPools,
     pub(super) expiry: Arc<ExpiryLimit>,
+    pub(super) local_reads: LocalReadMetrics,
     confirmer: Confirmer,
     replicas: RwLock<BTreeMap<PartitionId, Arc<Replica>>>,
     /// Some have left, and what they kept is still here.
@@ -80,10 +82,12 @@ impl Host {
         seam: Seam,
         damage: Arc<Damage>,
         metadata: Metadata,
-    ) -> Host {
+    ) -> Result<Host> {
         let (alarm, replicas) = (Notify::new(), RwLock::default());
         let left = AtomicBool::new(false);
-        Host {
+        Ok(Host {
+            local_reads: LocalReadMetrics::new()
+                .map_err(|error| Error::internal("cannot create a metric").because(error))?,
             confirmer: Confirmer::new(pool.clone(), config.timers.heartbeat),
             node,
             config,
@@ -102,7 +106,7 @@ impl Host {
             metadata,
             reads: ReadPools::default(),
             expiry: Arc::default(),
-        }
+        })
     }
 
     /// The replicas here that are damaged.
@@ -118,6 +122,11 @@ impl Host {
     /// All replicas here.
     pub(super) fn replicas(&self) -> Vec<Arc<Replica>> {
         self.replicas.read().values().cloned().collect()
+    }
+
+    /// Returns the read leases before the node stops, so that writes do not wait for them to expire.
+    pub(super) async fn release_read_leases(&self) {
+        futures::future::join_all(self.replicas().iter().map(|it| it.local_reads.release())).await;
     }
 
     /// The groups with a replica here, including the metadata group.

@@ -26,6 +26,7 @@ mod context;
 mod health;
 mod host;
 mod lifecycle;
+mod local_read_metrics;
 mod metrics;
 mod offline;
 mod outbox;

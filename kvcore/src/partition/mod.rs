@@ -8,7 +8,7 @@
 //!   (`sessions`). `prefetch` loads the revisions it needs.
 //! - Reads: leadership is confirmed by the node's `raft::Confirmer`, by one ReadIndex request for all waiting reads
 //!   (`read_index`) or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
-//!   point-in-time `view`. `readers` runs reads that may block on the disk.
+//!   point-in-time `view`. `readers` runs reads that may block on the disk. `local_reads` keeps a follower's read lease.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
 //! - `backup` exports a pinned view, and restores keys. `split` seals the partition and builds its children.
@@ -29,6 +29,7 @@ mod expiry;
 pub mod fuzzing;
 mod key_groups;
 mod lease;
+mod local_reads;
 mod log_history;
 mod log_time;
 mod prefetch;

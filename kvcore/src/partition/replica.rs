@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use prometheus::Histogram;
 use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
@@ -13,6 +14,7 @@ use super::apply::{Partition, parse_stored};
 use super::elapsed::Stamper;
 use super::expiry::{ExpiryLimit, Sweeper, Waiters};
 use super::lease::Lease;
+use super::local_reads::LocalReads;
 use super::log_history::LogHistory;
 use super::log_time::EntryClock;
 use super::propose::Proposer;
@@ -25,7 +27,7 @@ use super::watch::Feed;
 use crate::engine::{Engine, Family, View, keys};
 use crate::raft::{Confirmer, Group, GroupOptions, LogStore, Staging};
 use crate::rpc::waits::Wait;
-use crate::rpc::{ClusterTime, Pool};
+use crate::rpc::{ClusterTime, Pool, message};
 use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
 use crate::types::transaction::{Access, AttemptId};
@@ -82,6 +84,7 @@ pub struct Replica {
     pub(super) barrier: Barrier,
     confirmer: Confirmer,
     lease: Lease,
+    pub(crate) local_reads: LocalReads,
     pub(super) engine: Arc<dyn Engine>,
     stopped: AtomicBool,
     pub(super) readers: Readers,
@@ -138,6 +141,7 @@ impl Replica {
         let proposer =
             Proposer::start(group.clone(), entry_clock, stamper, options.limit_doublings);
         let barrier = Barrier::new(group.clone(), options.pool.clone(), options.limit_doublings);
+        let local_reads = LocalReads::new(group.clone(), options.pool, options.seam.clock.clone());
         let stopped = AtomicBool::new(false);
         Ok(Replica {
             partition,
@@ -152,6 +156,7 @@ impl Replica {
             barrier,
             confirmer: options.confirmer,
             lease,
+            local_reads,
             engine,
             stopped,
             readers: options.reads.gets,
@@ -206,6 +211,25 @@ impl Replica {
         Ok(index)
     }
 
+    /// Answers a follower's request for a read lease, or for its release.
+    pub(crate) async fn grant_read_lease(
+        &self,
+        asked: message::AskReadLease,
+        pool: &Pool,
+        waits: &Histogram,
+    ) -> Result<message::ReadLease> {
+        if asked.release {
+            self.group.revoke_read_lease(asked.holder).await;
+            return Ok(message::ReadLease::default());
+        }
+        let granted = self.group.grant_read_lease(asked.holder, pool, waits).await?;
+        // The group's clock does not count a suspend.
+        match self.lease.holds(granted.term) {
+            true => Ok(message::ReadLease { elapsed_us: self.elapsed_time(), ..granted }),
+            false => Err(self.not_the_leader()),
+        }
+    }
+
     /// The term in which this replica leads, as far as it knows.
     ///
     /// # Errors
@@ -257,6 +281,7 @@ impl Replica {
             Ok(found) => found,
             Err(writers) => {
                 if !writers.is_empty() {
+                    self.check_may_wait(how)?;
                     Box::pin(self.wait_for(writers)).await?;
                 }
                 if planted(Bug::UnloggedExpiry)
@@ -304,6 +329,7 @@ impl Replica {
         let view = match view {
             Some(view) => view,
             None => {
+                self.check_may_wait(how)?;
                 // Without a reservation, a steady stream of transactions could keep one of the keys locked.
                 let priority = self.new_priority();
                 let _release = self.reservations.release_on_drop(priority);
@@ -331,6 +357,9 @@ impl Replica {
         let (view, how) = match self.look(wanted, || self.view_for(span, wanted)).await? {
             (Ok(view), how) => (view, how),
             (Err(writers), how) => {
+                if !writers.is_empty() {
+                    self.check_may_wait(how)?;
+                }
                 self.wait_for(writers).await?;
                 self.expire_on_access(&[], std::slice::from_ref(span)).await?;
                 (self.group.look(|| self.engine.view())?, how)
@@ -412,6 +441,11 @@ impl Replica {
         }
     }
 
+    /// Refuses a local read of a locked key. Only the leader can recover the transaction, or keep new ones from starving the read.
+    fn check_may_wait(&self, how: Consistency) -> Result<()> {
+        if how == Consistency::Lease { self.term().map(drop) } else { Ok(()) }
+    }
+
     pub(super) async fn wait_for(&self, writers: BTreeSet<AttemptId>) -> Result<()> {
         match self.locks.resolved(writers, Instant::now() + LOCK_WAIT).await {
             true => Ok(()),
@@ -435,6 +469,9 @@ impl Replica {
                 return Ok((look()?, Consistency::Stale));
             }
             Consistency::Lease => {
+                if self.local_reads.catch_up().await? {
+                    return Ok((look()?, Consistency::Lease));
+                }
                 if let Some(term) = self.lease.term().await {
                     let seen = look()?;
                     // It held when that was seen only if it holds still: the process may have been paused.
@@ -483,6 +520,7 @@ impl Replica {
     pub async fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         self.end_polls();
+        self.local_reads.stop().await;
         self.group.stop().await;
     }
 }

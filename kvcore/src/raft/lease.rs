@@ -40,14 +40,10 @@ use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use super::types::Consensus;
-use super::vote_hold::MAX_HOLD;
+use super::vote_hold::{MAX_GRANT, MAX_HOLD, PART};
 use crate::types::config::Timers;
 use crate::types::{Bug, planted};
 use crate::wal::Position;
-
-/// The part of the time for which followers do not vote for others that a lease lasts. One that has just started may stand for
-/// election itself after the shortest time for that, and no lease lasts longer.
-const PART: f64 = 0.7;
 
 /// The lease of one replica, should it lead. Cheap to clone; clones share what is noted.
 #[derive(Clone, Default)]
@@ -127,6 +123,22 @@ impl Lease {
     /// How long it lasts from when the leader sent what a quorum has acknowledged.
     pub(super) fn lasts(&self) -> Duration {
         self.lasts
+    }
+
+    /// The longest read lease for a follower. Waiting for its end takes less than a leadership transfer may.
+    pub(super) fn longest_grant(&self) -> Duration {
+        self.for_reads.mul_f64(PART).min(MAX_GRANT)
+    }
+
+    /// The time until the lease ends, if the replica has one and there are other voters.
+    pub(super) fn remaining(&self, metrics: &RaftMetrics<Consensus>) -> Option<Duration> {
+        let leader = Published::of(metrics)?;
+        let noted = self.noted.read();
+        noted.established(leader)?;
+        let times = noted.heard.iter().map(|(_, sent)| *sent);
+        let confirmed =
+            times.filter(|since| noted.confirms(leader, |sent| sent >= *since)).max()?;
+        self.for_reads.checked_sub(confirmed.elapsed())
     }
 
     /// Notes how far the state here is applied. To be called when that can be read.

@@ -14,7 +14,8 @@
 //! - `storage`: the Raft log and the state machine.
 //! - `snapshot`: snapshot transfer and staging.
 //!
-//! The folders share `lease` and `vote_hold` (lease reads), `group_lock` (exclusive use of a
+//! The folders share `lease` and `vote_hold` (lease reads), `grants` and `read_lease` (those of followers),
+//! `group_lock` (exclusive use of a
 //! group's storage), `config`, `types` and `membership` (openraft setup and encodings) and
 //! `blocking` (disk I/O). `fuzzing` exposes the decoders.
 //!
@@ -30,6 +31,7 @@ mod config;
 mod election_backoff;
 #[doc(hidden)]
 pub mod fuzzing;
+mod grants;
 pub mod group;
 mod group_lock;
 #[cfg(test)]
@@ -37,6 +39,7 @@ mod group_lock;
 mod journal;
 mod lease;
 mod membership;
+mod read_lease;
 mod replication;
 mod snapshot;
 mod storage;
@@ -48,6 +51,7 @@ pub use group::idle::Idle;
 pub use group::voters::Voters;
 pub use group::{Group, GroupOptions, Health};
 pub(crate) use group_lock::Hold;
+pub(crate) use read_lease::ValidReadLease;
 pub use replication::confirmer::Confirmer;
 pub use snapshot::staging::Staging;
 pub use storage::log_store::{LogStore, Weight};

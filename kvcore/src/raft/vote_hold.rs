@@ -7,6 +7,8 @@
 //! No leader assumes more than [`MAX_HOLD`]. That bound covers the cases in which the hold is unknown, with no state
 //! on disk: a follower that restarts with a shorter timeout, and a peer that does not know the field.
 //!
+//! A leader that grants a read lease is held likewise.
+//!
 //! Leadership transfers are exempt: the leader gives up its lease first.
 
 use std::sync::Arc;
@@ -16,11 +18,22 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::types::config::Timers;
-use crate::types::{Error, Kind, Result};
+use crate::types::{Bug, Error, Kind, Result, planted};
 
 /// The longest hold that a lease read may rely on. Part of the wire protocol: it is the election timeout of peers that
 /// neither send nor read `Append.hold_ms`.
 pub(super) const MAX_HOLD: Duration = Duration::from_secs(1);
+
+/// The longest read lease that any version grants to a follower.
+pub(super) const MAX_GRANT: Duration = Duration::from_millis(500);
+
+/// The part of a hold that a lease lasts, and so the lowest ratio of two clocks' rates that leases tolerate.
+pub(super) const PART: f64 = 0.7;
+
+/// The time after which a lease has ended on any other node's clock.
+pub(super) fn with_drift(lease: Duration) -> Duration {
+    lease.div_f64(PART)
+}
 
 /// The hold on one replica. Clones share it.
 #[derive(Clone, Default)]
@@ -53,6 +66,14 @@ impl VoteHold {
         if hold.as_millis() > self.own_ms.into() && !stale() {
             let mut until = self.until.lock();
             *until = until.max(Some(Instant::now() + hold));
+        }
+    }
+
+    /// Extends the hold to the end of a read lease that is granted now.
+    pub(super) fn cover_grant(&self, lease: Duration) {
+        if !planted(Bug::VotingGrantor) {
+            let mut until = self.until.lock();
+            *until = until.max(Some(Instant::now() + with_drift(lease)));
         }
     }
 

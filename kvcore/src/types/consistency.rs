@@ -10,7 +10,8 @@ pub enum Consistency {
     #[default]
     Linearizable,
     /// The leader skips the quorum round trip while it holds a lease (section 6.4.1). Linearizable
-    /// as long as the nodes' clocks run at nearly the same rate.
+    /// as long as the nodes' clocks run at nearly the same rate. A node with `local_reads` answers
+    /// from its own replica, also as a follower.
     Lease,
     /// Reads the applied state of any replica, and works without a quorum. The result may be out of
     /// date, and a later read from another replica may return an older value.

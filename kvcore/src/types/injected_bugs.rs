@@ -69,6 +69,14 @@ pub enum Bug {
     TransferToSlowDisk,
     /// `ok-to-stop` ignores the links between the remaining nodes.
     IgnoredLinks,
+    /// A leader commits entries that a holder of a read lease lacks.
+    IgnoredHolder,
+    /// A holder of a read lease reads before it has applied the entries that it has acknowledged.
+    UnappliedLocalRead,
+    /// A leader transfers its leadership, or changes the membership, without ending its read leases.
+    UnrevokedReadLease,
+    /// A replica votes and campaigns although it may have granted a read lease that is still valid.
+    VotingGrantor,
 }
 
 /// Whether that bug is planted.

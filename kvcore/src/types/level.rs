@@ -46,6 +46,9 @@ pub const CLAIM_BATCHES: FeatureLevel = 12;
 /// A new cluster can have `partitions="auto"`, and leaders are placed by round-trip times and `leader_zone`.
 pub const AUTO_PLACEMENT: FeatureLevel = 13;
 
+/// Followers may hold read leases. A leader can no longer restart with a version that would ignore them.
+pub const LOCAL_READS: FeatureLevel = AUTO_PLACEMENT;
+
 /// The highest level that this version supports.
 pub const SUPPORTED: FeatureLevel = AUTO_PLACEMENT;
 

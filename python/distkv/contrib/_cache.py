@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 import distkv
 
@@ -30,14 +30,19 @@ def _capped(ttl: float | None) -> float | None:
     return None if ttl is None else min(ttl, _LONGEST_TTL)
 
 
+def _consistency(client: distkv.Client) -> Literal["linearizable", "lease"]:
+    return "lease" if client._has_local_reads() else "linearizable"
+
+
 class CacheStore(Namespace):
     """Serialized values by a framework's keys. Unconditional writes return True, unlike their `fail_open` fallback."""
 
     def get(self, key: str) -> bytes | None:
-        return self.client.get(self.key(key))
+        client = self.client
+        return client.get(self.key(key), consistency=_consistency(client))
 
     def has(self, key: str) -> bool:
-        return self.key(key) in self.client
+        return self.get(key) is not None
 
     def delete(self, key: str) -> bool:
         return self.client.delete(self.key(key))
@@ -78,7 +83,8 @@ class CacheStore(Namespace):
     def get_many(self, keys: Iterable[str]) -> list[bytes | None]:
         values: list[bytes | None] = []
         for chunk in _chunks(map(self.key, keys)):
-            values += map(self.client.get_many(chunk, by_partition=True).get, chunk)
+            found = self.client.get_many(chunk, by_partition=True, consistency=_consistency(self.client))
+            values += map(found.get, chunk)
         return values
 
     def delete_many(self, keys: Iterable[str]) -> bool:

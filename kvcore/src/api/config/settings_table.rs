@@ -111,6 +111,15 @@ pub(in crate::api) static TABLE: &[Setting] = &[
         apply: Apply::Text(|s, v| s.node.leader_zone = Some(v)),
     },
     Setting {
+        name: "local_reads",
+        value_name: "BOOL",
+        help: "Answer lease reads from this node's replicas, also as a follower; writes then wait \
+               for this node",
+        default: "false",
+        scope: SettingScope::Node,
+        apply: Apply::Bool(|s, v| s.node.local_reads = v),
+    },
+    Setting {
         name: "weight",
         value_name: "WEIGHT",
         help: "This node's relative share of the data, 0.01 to 100",

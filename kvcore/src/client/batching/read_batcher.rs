@@ -136,7 +136,7 @@ impl Client {
     /// The class of batches that a read can join, if any.
     pub(in crate::client) fn class(&self, request: &Request) -> Option<Class> {
         let Way::Routed(router) = &self.way else { return None };
-        let local = router.hosted(request.partition, request.freshness.anywhere()).is_some();
+        let local = router.hosted(request.partition, request.freshness).is_some();
         if local || request.timeout < SHORTEST || request.bytes() > READ_BYTES {
             return None;
         }
@@ -148,7 +148,7 @@ impl Client {
             false => router.known_leader(request.partition),
         };
         Some(Class {
-            node: node?,
+            node: router.read_host(request.partition, request.freshness).or(node)?,
             pages: matches!(request.target, Target::Page(_)),
             consistency: request.freshness.consistency.number(),
             nearest: request.freshness.nearest,

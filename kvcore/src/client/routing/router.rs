@@ -50,6 +50,8 @@ struct Inner {
     layout: KnownLayout,
     /// For a shared store: the node in this process, and the peer that calls it.
     hosted: OnceLock<(Arc<HostedNode>, Peer)>,
+    /// Whether that store has `local_reads`.
+    local_reads: AtomicBool,
     /// Why no node runs, if this process knows.
     outage: RwLock<Option<Error>>,
     foreign: RwLock<Option<Foreign>>,
@@ -88,6 +90,7 @@ impl Router {
             picture: RwLock::default(),
             layout: KnownLayout::default(),
             hosted: OnceLock::new(),
+            local_reads: AtomicBool::default(),
             outage: RwLock::default(),
             foreign: RwLock::default(),
             refreshing: AtomicBool::new(false),

@@ -30,6 +30,7 @@ fn router() -> Router {
         picture: RwLock::default(),
         layout: KnownLayout::default(),
         hosted: OnceLock::new(),
+        local_reads: AtomicBool::default(),
         outage: RwLock::default(),
         foreign: RwLock::default(),
         refreshing: AtomicBool::new(true),

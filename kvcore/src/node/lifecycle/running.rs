@@ -96,6 +96,7 @@ impl Node {
         handlers.0.set_ready(false, false);
         core.service.outbox.drain().await;
         tasks.shutdown().await;
+        core.host.release_read_leases().await;
         sweeper::before_stop(&core.host, &core.disk).await;
         leadership::hand_over_all(&core.cluster, &core.host).await;
         handlers.0.close();

@@ -380,7 +380,7 @@ impl Ground {
             self.seam.clone(),
             damage,
             metadata.clone(),
-        );
+        )?;
         let cluster = Arc::new(ClusterView {
             id: place.cluster,
             node,

@@ -29,6 +29,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
     add(Opts::new("ready", "Whether the node is ready for traffic."), ready.into())?;
     let Some(core) = core else { return Ok(registry) };
     registry.register(Box::new(core.disk.storage.sync_seconds.clone()))?;
+    core.host.local_reads.register(&registry)?;
 
     let (status, own, state) = (
         status::report(&core.cluster, &core.host, &core.disk).status,
@@ -80,6 +81,7 @@ pub(super) fn sample(core: Option<&Core>, ready: bool) -> Result<Registry> {
         ("replicas_corrupt", count(status.damaged), "Corrupt replicas of this node that await replacement."),
         ("replica_lag_entries", Some(lag(&core.host)), "The most log entries that a follower of a leader on this node lacks."),
         ("leaders", count(status.leaders), "Partitions that this node leads."),
+        ("read_leases", sum(&|replica| replica.local_reads.has_lease().into()), "Partitions for which this node holds a read lease as a follower."),
         ("leader_changes_total", Some(core.counters.elections_won.load(Ordering::Relaxed)), "Times that this node became the leader of a group."),
         ("workers_busy_percent", Some(core.host.cpu.lock().busy_percent.into()), "How much of the last seconds this node's worker threads ran or waited for a core."),
         ("moves", count(status.moves), "Replica moves in progress in the cluster."),

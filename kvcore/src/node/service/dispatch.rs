@@ -367,6 +367,8 @@ fn serve(
         | request::Body::SnapshotChunk(_)
         | request::Body::SnapshotInstall(_)
         | request::Body::ReadIndex(_)
+        | request::Body::AskReadLease(_)
+        | request::Body::RevokeReadLease(_)
         | request::Body::HandOver(_) => replicate(&core.cluster, &core.host, &core.disk, request)?,
         request::Body::Execute(_) => return Err(Error::internal("the operation was not routed")),
         request::Body::Backup(asked) => Box::pin(async move {

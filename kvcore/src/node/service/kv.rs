@@ -12,7 +12,7 @@ use super::key_groups::retries;
 use super::reads::read;
 use super::replica_checks::{RECORD, keys, named, serves};
 use super::transactions::requests::transact;
-use super::{backup, coordination, fan_out, read_batch};
+use super::{backup, coordination, fan_out, local_reads, read_batch};
 use crate::node::admin::upgrade::require_level;
 use crate::node::context::{ClusterView, KvService};
 use crate::partition::Replica;
@@ -143,8 +143,13 @@ pub(super) async fn at_leaf(
     };
     let anywhere = freshness.is_some_and(Freshness::anywhere);
     let replica = service.host.replica(partition);
-    if let Some(replica) = replica.as_ref().filter(|replica| serves(replica, anywhere)) {
-        if !anywhere {
+    let eligible = freshness
+        .is_some_and(|it| local_reads::applies(&service.options, it.consistency))
+        && local_reads::is_eligible(&execute);
+    let local =
+        eligible && replica.as_ref().is_some_and(|it| local_reads::can_serve(&service.cluster, it));
+    if let Some(replica) = replica.as_ref().filter(|replica| local || serves(replica, anywhere)) {
+        if !anywhere && !local {
             let operations = describe_execute(&execute).route.operations();
             replica.requests.fetch_add(operations as u64, Ordering::Relaxed);
         }
@@ -164,14 +169,23 @@ pub(super) async fn at_leaf(
             replica.raise_level(Box::pin(require_level(&service.cluster, feature)).await?);
         }
         let done = match freshness {
-            Some(freshness) => read(service, replica, &execute, freshness, &room).await,
+            Some(freshness) => {
+                let freshness = Freshness { nearest: freshness.nearest || local, ..freshness };
+                read(service, replica, &execute, freshness, &room).await
+            }
             None => return write(service, layout, replica, execute, room, timeout).await,
         };
+        if eligible && let Ok(answer) = &done {
+            service.host.local_reads.count(local_reads::was_local(answer));
+        }
         match done {
             // Somebody else may be able to.
             Err(error) if error.kind() == Kind::Unavailable && !replica.group().leads() => {}
             done => return done,
         }
+    }
+    if eligible {
+        service.host.local_reads.count(false);
     }
     if execute.hops >= HOPS {
         return Err(Error::no_leader("this node does not know the partition's leader")

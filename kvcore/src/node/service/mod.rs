@@ -23,6 +23,7 @@ pub(super) mod gateway;
 mod join;
 pub(super) mod key_groups;
 pub(super) mod kv;
+mod local_reads;
 pub(super) mod operator;
 mod overview;
 mod ping;

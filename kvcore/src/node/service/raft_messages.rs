@@ -57,6 +57,12 @@ pub(super) fn replicate(
                     let index = replica.read_index().await?;
                     Ok(message::ReadIndexed { index }.into())
                 })),
+                (true, &request::Body::AskReadLease(asked)) => {
+                    let (pool, waits) = (cluster.pool.clone(), host.local_reads.waits.clone());
+                    Ok(Box::pin(async move {
+                        replica.grant_read_lease(asked, &pool, &waits).await.map(Into::into)
+                    }))
+                }
                 (true, _) => Ok(replica.group().take(request)),
                 (false, _) => Err(absent()),
             }

@@ -14,6 +14,7 @@ use futures::stream::FuturesUnordered;
 use itertools::Itertools;
 use tokio::time::Instant;
 
+use super::local_reads;
 use super::reads::{deletion_count, page, span, value};
 use super::replica_checks::{check_absent, damaged, named, serves};
 use crate::node::context::ClusterView;
@@ -58,8 +59,12 @@ pub(super) async fn run(
     let consistency = Consistency::from_number(batch.consistency)?;
     let partitions = partitions(cluster, options, &batch)?;
     let freshness = Freshness { consistency, nearest: batch.nearest };
-    let ready = ready(host, &partitions, freshness).await;
-    let (room, needs_leader) = (Arc::new(room), !freshness.anywhere());
+    let local = local_reads::applies(options, consistency);
+    let can_serve = |replica: &Replica| {
+        local && local_reads::can_serve(cluster, replica) || serves(replica, freshness.anywhere())
+    };
+    let ready = ready(host, &partitions, consistency, &can_serve).await;
+    let (room, needs_leader) = (Arc::new(room), !freshness.anywhere() && !local);
     let mut results = Vec::from_iter(partitions.iter().map(|_| message::ReadResult::default()));
     let (mut on_disk, mut hits) = (Vec::new(), 0);
     for ((place, partition), result) in partitions.iter().enumerate().zip(&mut results) {
@@ -112,6 +117,13 @@ pub(super) async fn run(
             read.result = None;
         }
     }
+    if local {
+        // The others are counted when they are sent again.
+        let answered = partitions.iter().zip(&results).filter(|(_, read)| read.result.is_some());
+        for (_, how) in answered.filter_map(|(partition, _)| ready.get(partition)) {
+            host.local_reads.count(*how == Consistency::Lease);
+        }
+    }
     let counted = needs_leader && !results.iter().all(found);
     let deletion_counts =
         ready.values().filter(|_| counted).map(|it| deletion_count(&it.0)).collect();
@@ -142,13 +154,18 @@ fn partitions(
 }
 
 /// Has the replicas prove their freshness concurrently, and leaves out those that fail or are slow.
-async fn ready(host: &Host, partitions: &[PartitionId], freshness: Freshness) -> Ready {
+async fn ready(
+    host: &Host,
+    partitions: &[PartitionId],
+    consistency: Consistency,
+    can_serve: &impl Fn(&Replica) -> bool,
+) -> Ready {
     // `collect` would sort all of them first.
     let mut distinct = BTreeSet::<PartitionId>::new();
     distinct.extend(partitions.iter().dedup());
     let prove = |partition| async move {
-        let replica = host.replica(partition).filter(|it| serves(it, freshness.anywhere()))?;
-        let how = replica.prove(freshness.consistency).await.ok()?;
+        let replica = host.replica(partition).filter(|it| can_serve(it))?;
+        let how = replica.prove(consistency).await.ok()?;
         Some((partition, (replica, how)))
     };
     without_slow(distinct.into_iter().map(prove).collect()).await.into_iter().collect()

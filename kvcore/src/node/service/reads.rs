@@ -61,6 +61,12 @@ async fn find(
             Ok(executed::Result::Value(value(found, how)))
         }
         Some(execute::Operation::GetMany(many)) => {
+            if wanted == Consistency::Lease
+                && service.options.local_reads
+                && let Some(values) = Box::pin(cached_values(replica, &many.keys)).await?
+            {
+                return Ok(executed::Result::Values(message::Values { values }));
+            }
             let (moment, how) = replica.moment(&many.keys, wanted).await?;
             check_absent(replica, &many.keys, how)?;
             // The keys are slices of the packet they came in; they go with it.
@@ -148,4 +154,22 @@ fn values(moment: &Moment, keys: &[Bytes], how: Consistency) -> Result<Vec<messa
         values.push(found);
     }
     Ok(values)
+}
+
+/// A lease read of a few keys at one instant, without a view or another thread. `None` if any of them would have to wait.
+async fn cached_values(replica: &Replica, keys: &[Bytes]) -> Result<Option<Vec<message::Value>>> {
+    if keys.len() > limits::READ_BATCH {
+        return Ok(None);
+    }
+    let (how, mut bytes) = (replica.prove(Consistency::Lease).await?, 0);
+    let cached = |key: &Bytes| {
+        if replica.is_key_locked(key, how) || replica.is_overdue_cached(key, how)? != Some(false) {
+            return Ok(None);
+        }
+        let found = replica.get_cached(key)?.map(|found| value(found, how));
+        bytes += found.as_ref().map_or(0, |found| found.value.len());
+        Ok(found.filter(|_| bytes <= limits::PAGE_BYTES))
+    };
+    let values = replica.group().unless_changed(|| keys.iter().map(cached).collect())?;
+    check_absent(replica, keys, how).map(|()| values)
 }

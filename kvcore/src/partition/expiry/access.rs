@@ -41,8 +41,10 @@ impl Replica {
     pub(in crate::partition) fn due_until(&self, wanted: Consistency) -> Option<u64> {
         let earliest = self.sweeper.earliest.deadline().filter(|_| wanted != Consistency::Stale)?;
         // A follower's estimate can be behind by as long as the leader has not logged the time.
-        let margin = if self.group().leads() { 0 } else { 2 * micros(LONGEST_TICK) };
-        Some(self.elapsed_time().saturating_add(margin)).filter(|now| earliest <= *now)
+        let margin = || if self.group().leads() { 0 } else { 2 * micros(LONGEST_TICK) };
+        let estimate = || self.elapsed_time().saturating_add(margin());
+        Some(self.local_reads.elapsed_bound().unwrap_or_else(estimate))
+            .filter(|now| earliest <= *now)
     }
 
     /// Whether a key must be expired before it is read. Blocks.

@@ -2,6 +2,7 @@
 //!
 //! - `read_index`: ReadIndex and lease reads.
 //! - `confirm`: leadership confirmation with one message per node.
+//! - `grant`: read leases for followers.
 //! - `voters`: membership changes.
 //! - `compaction`: log compaction.
 //! - `check_quorum`: stepping down without a quorum.
@@ -12,6 +13,7 @@
 pub(super) mod check_quorum;
 pub(super) mod compaction;
 pub(super) mod confirm;
+mod grant;
 pub(super) mod idle;
 pub(super) mod read_index;
 pub(super) mod voters;
@@ -29,8 +31,10 @@ use tokio::sync::watch;
 
 use super::blocking::blocking;
 use super::config::config;
+use super::grants::Grants;
 use super::group_lock::Ended;
 use super::lease::Lease;
+use super::read_lease::ReadLease;
 use super::replication::deferred::after;
 use super::replication::inbox::Inbox;
 use super::replication::network::Network;
@@ -41,14 +45,15 @@ use super::snapshot::staging::Staging;
 use super::storage::fault::Fault;
 use super::storage::generation::Generation;
 use super::storage::log_store::LogStore;
+use super::storage::offline::INITIAL;
 use super::storage::state_machine::{Apply, Parts, Raft, StateMachine};
 use super::types::{Consensus, Home, Payload, Reply};
-use super::vote_hold::VoteHold;
+use super::vote_hold::{MAX_GRANT, VoteHold};
 use crate::engine::Engine;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Pool};
 use crate::types::config::Timers;
-use crate::types::{Error, Kind, NodeId, ReplicaId, Result};
+use crate::types::{Error, GroupId, Kind, NodeId, ReplicaId, Result};
 use crate::wal::Tag;
 
 /// What writing came to, as openraft says it.
@@ -93,6 +98,8 @@ pub struct Group {
     pub(super) progress: Progress,
     pub(super) fault: Fault,
     generation: Generation,
+    batches: Generation,
+    grants: Grants,
     stop: Arc<watch::Sender<bool>>,
     ended: Ended,
     apply_nanos: Arc<std::sync::atomic::AtomicU64>,
@@ -134,7 +141,7 @@ impl Group {
         // An installation that was interrupted is finished here, which takes its time.
         let (machine, ended) = blocking(move || StateMachine::open(parts)).await?;
         machine.check_continues(&log)?;
-        let apply_nanos = machine.busy.clone();
+        let (apply_nanos, batches) = (machine.busy.clone(), machine.batches.clone());
         if machine.position().map(|at| at.index) > log.state().last.map(|at| at.index) {
             // What the others agreed on was applied before it was in the log here, and the log failed. It
             // is told to go on behind the state, which must not fall back then.
@@ -145,7 +152,14 @@ impl Group {
         let vote = log.vote()?.inspect(|vote| log.note_vote(vote));
         let promised = vote.filter(|vote| vote.committed && other(vote.leader_id.voted_for));
         let vote_hold = VoteHold::new(&timers, promised.is_some());
+        // It may have led a moment ago, even if it has seen a later term since.
+        let has_run = vote.is_some_and(|it| it.committed || it.leader_id.term > INITIAL.term);
+        if has_run && tag.group != GroupId::Metadata {
+            vote_hold.cover_grant(MAX_GRANT);
+        }
+        let grants = Grants::default();
         let network = Network {
+            grants: grants.clone(),
             pool,
             group: tag.group,
             log: log.clone(),
@@ -188,6 +202,7 @@ impl Group {
             lease: lease.clone(),
             progress: progress.clone(),
             vote_hold,
+            read_lease: ReadLease::default(),
             backoff: log.backoff().clone(),
         });
         let stop = Arc::new(stop);
@@ -202,6 +217,8 @@ impl Group {
             progress,
             fault,
             generation,
+            batches,
+            grants,
             stop,
             ended,
             apply_nanos,
@@ -247,6 +264,18 @@ impl Group {
                 .with("group", self.tag.group));
         }
         Ok(seen)
+    }
+
+    /// The result of several reads, if the state did not change during them.
+    ///
+    /// # Errors
+    /// As [`look`](Group::look).
+    pub(crate) fn unless_changed<T>(
+        &self,
+        read: impl FnOnce() -> Result<Option<T>>,
+    ) -> Result<Option<T>> {
+        let Some(before) = self.batches.whole() else { return Ok(None) };
+        Ok(self.look(read)?.filter(|_| self.batches.whole() == Some(before)))
     }
 
     /// Gets a payload into the log of a majority and applied here.

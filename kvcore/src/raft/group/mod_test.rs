@@ -86,6 +86,7 @@ impl Handler for Desk {
             }
             request::Body::SnapshotInstall(install) => install.to,
             request::Body::HandOver(hand_over) => hand_over.to,
+            request::Body::RevokeReadLease(revoke) => revoke.to,
             _ => 0,
         };
         let group = match &*self.group.lock() {
@@ -512,6 +513,9 @@ mod confirm;
 
 #[path = "deferred_test.rs"]
 mod gathering;
+
+#[path = "grant_test.rs"]
+mod grant;
 
 #[path = "heartbeat_test.rs"]
 mod heartbeat;

@@ -68,6 +68,10 @@ impl Group {
             .with("group", self.tag.group)
     }
 
+    pub(crate) fn has_applied(&self, index: u64) -> bool {
+        self.lease.has_applied(index)
+    }
+
     /// Returns once the log is applied here up to that place.
     ///
     /// # Errors

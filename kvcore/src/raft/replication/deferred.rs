@@ -12,7 +12,7 @@
 //!   slow or down. Nothing is deferred while one of them lacks a committed entry;
 //! - it answers much faster than a preferred follower;
 //! - the follower is far behind;
-//! - it must catch up to serve a read or to become leader;
+//! - it holds a read lease, or must catch up to serve a read or to become leader;
 //! - membership is changing, or it is still a learner.
 //!
 //! For the voter order, which failover also uses, see [`after`].
@@ -84,6 +84,7 @@ pub(crate) async fn pause(
     to: u64,
     told: Told,
     (log, progress): (&LogStore, &Progress),
+    is_holder: impl Fn() -> bool,
 ) {
     let last = || log.state().last.map_or(0, |last| last.index);
     if group == GroupId::Metadata || told.last + FEW < last() {
@@ -91,7 +92,11 @@ pub(crate) async fn pause(
     }
     let until = Instant::now() + GATHER;
     let mut expected = progress.committed();
-    while Instant::now() < until && progress.is_spare(to) && progress.committed() >= expected {
+    while Instant::now() < until
+        && progress.is_spare(to)
+        && progress.committed() >= expected
+        && !is_holder()
+    {
         expected = last();
         if tokio::time::timeout(DOUBT, progress.wanted(told.committed)).await.is_ok() {
             return;

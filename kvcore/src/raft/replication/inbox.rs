@@ -15,6 +15,7 @@ use super::progress::Progress;
 use super::quiescence::Quiescence;
 use crate::raft::election_backoff::ElectionBackoff;
 use crate::raft::lease::Lease;
+use crate::raft::read_lease::ReadLease;
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::snapshot::staging::Staging;
 use crate::raft::storage::log_store;
@@ -36,6 +37,7 @@ pub(crate) struct Inbox {
     pub(in crate::raft) staging: Staging,
     pub(in crate::raft) quiescence: Arc<Quiescence>,
     pub(in crate::raft) lease: Lease,
+    pub(in crate::raft) read_lease: ReadLease,
     pub(in crate::raft) progress: Progress,
     pub(in crate::raft) vote_hold: VoteHold,
     pub(in crate::raft) backoff: ElectionBackoff,
@@ -50,6 +52,10 @@ impl Inbox {
             request::Body::SnapshotChunk(chunk) => Ok(self.chunk(chunk)),
             request::Body::SnapshotInstall(install) => self.install(install),
             request::Body::HandOver(hand_over) => self.hand_over(&hand_over),
+            request::Body::RevokeReadLease(_) => {
+                self.read_lease.revoke();
+                Ok(std::future::ready(Ok(message::ReadLeaseRevoked {}.into())).boxed())
+            }
             _ => Err(Error::internal("not a message between replicas")),
         };
         answer.unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
@@ -64,6 +70,8 @@ impl Inbox {
         });
         let (quiescence, progress) = (self.quiescence.clone(), self.progress.clone());
         let (raft, backoff) = (self.raft.clone(), self.backoff.clone());
+        let (read_lease, term) = (self.read_lease.clone(), request.vote.leader_id.term);
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let mut outcome = Box::pin(async move { raft.append_entries(request).await });
         // The first poll puts the request into openraft's queue: here and now, hence in order.
         let early = (&mut outcome).now_or_never();
@@ -75,6 +83,7 @@ impl Inbox {
             let mut appended = message::Appended::default();
             match outcome.map_err(stopped)? {
                 Ok(matched) => {
+                    read_lease.note_received(term, matched.or(last).map_or(0, |id| id.index));
                     quiescence.note_heard();
                     progress.note_appended();
                     backoff.end();

@@ -28,6 +28,7 @@ use super::responses::until_failure;
 use crate::engine::{Engine, Family, Run, View};
 use crate::raft::blocking::blocking;
 use crate::raft::election_backoff::MAX_WAIT;
+use crate::raft::grants::Grants;
 use crate::raft::lease::Lease;
 use crate::raft::snapshot::staging::{Outgoing, Staging};
 use crate::raft::snapshot::{Chunks, Pins, SnapshotData, travelling};
@@ -69,6 +70,7 @@ pub(crate) struct Network {
     pub(crate) pins: Pins,
     pub(crate) fault: Fault,
     pub(crate) lease: Lease,
+    pub(crate) grants: Grants,
     pub(crate) vote_hold: VoteHold,
 }
 
@@ -87,6 +89,7 @@ impl RaftNetworkFactory<Consensus> for Network {
             pins: self.pins.clone(),
             fault: self.fault.clone(),
             lease: self.lease.clone(),
+            grants: self.grants.clone(),
             vote_hold: self.vote_hold.clone(),
         }
     }
@@ -104,6 +107,7 @@ pub(crate) struct Target {
     pins: Pins,
     fault: Fault,
     lease: Lease,
+    grants: Grants,
     vote_hold: VoteHold,
 }
 
@@ -121,6 +125,15 @@ impl Target {
         }
     }
 
+    /// Ends the read leases before a new membership is sent. Its quorums need not overlap that of the leader's lease.
+    async fn end_read_leases(&self, request: &AppendEntriesRequest<Consensus>) {
+        let members = last_membership(request);
+        if members > request.leader_commit.map(|id| id.index) {
+            self.lease.note_said(request.vote.leader_id.term, None, members);
+            Box::pin(self.grants.revoke_all(self.group)).await;
+        }
+    }
+
     fn append(&self, request: AppendEntriesRequest<Consensus>) -> Call<AppendResult<Consensus>> {
         if request
             .entries
@@ -133,10 +146,7 @@ impl Target {
         }
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        let members = request.entries.iter().rev().find_map(|entry| match &entry.payload {
-            EntryPayload::Membership(_) => Some(entry.log_id.index),
-            _ => None,
-        });
+        let members = last_membership(&request);
         let committed = request.leader_commit.map(|id| id.index);
         let term = request.vote.leader_id.term;
         self.lease.note_said(term, committed, members);
@@ -160,6 +170,7 @@ impl Target {
             Err(error) => return Box::pin(std::future::ready(Err(failed(&error)))),
         };
         let (lease, to, sent) = (self.lease.clone(), self.to, Instant::now());
+        let grants = self.grants.clone();
         let measured = (!entries.is_empty()).then(|| self.progress.clone());
         // The call is queued here, in order; only its answer is awaited later.
         let answer = self.peer.call(
@@ -195,8 +206,9 @@ impl Target {
             if let Some(progress) = measured {
                 progress.note_latency(to, sent.elapsed());
             }
-            let matched = appended.matched.as_ref().map(position_from_wire);
-            Ok(Ok(matched.or(last)))
+            let matched = appended.matched.as_ref().map(position_from_wire).or(last);
+            grants.acknowledged(term, to, matched.map_or(0, |id| id.index)).await;
+            Ok(Ok(matched))
         })
     }
 
@@ -226,6 +238,8 @@ impl Target {
         } else {
             // Followers stop honoring the lease of a leader that campaigns.
             self.lease.note_vote(request.vote.leader_id.term);
+            // It may have granted a read lease since the first check.
+            self.vote_hold.check(transfer).map_err(|error| failed(&error))?;
             // The voter has to sync first, and openraft counts a late vote.
             option.hard_ttl().max(MAX_WAIT)
         };
@@ -359,6 +373,7 @@ impl RaftNetworkV2<Consensus> for Target {
         request: AppendEntriesRequest<Consensus>,
         _option: RPCOption,
     ) -> Rpc<AppendResult<Consensus>> {
+        self.end_read_leases(&request).await;
         self.append(request).await
     }
 
@@ -380,11 +395,16 @@ impl RaftNetworkV2<Consensus> for Target {
         }
         // Each call takes one request from the input before it can fail. Failing without taking one
         // makes openraft try again at once, for ever.
-        let pause =
-            move |told| pause(target.group, target.to, told, (&target.log, &target.progress));
-        let joined = joined(Box::pin(gathered(input, pause)), moment(self.group));
+        let is_holder = move || target.grants.is_holder(target.to);
+        let pause = move |told| {
+            pause(target.group, target.to, told, (&target.log, &target.progress), is_holder)
+        };
+        // A holder's reads wait for the commit index.
+        let delay = move || if is_holder() { Duration::ZERO } else { moment(target.group) };
+        let joined = joined(Box::pin(gathered(input, pause)), delay);
         let paced = joined.then(async move |request| {
             target.pace(&request).await;
+            target.end_read_leases(&request).await;
             request
         });
         let answers = paced.map(move |request| target.append(request)).buffered(WINDOW);
@@ -427,6 +447,7 @@ impl RaftNetworkV2<Consensus> for Target {
         option: RPCOption,
     ) -> Rpc<openraft::raft::TransferLeaderResponse<Consensus>> {
         self.lease.note_farewell(request.from_leader().leader_id.term);
+        self.grants.revoke_all(self.group).await;
         let answer = self.peer.call(
             request::Body::HandOver(message::HandOver {
                 group: self.group.number(),
@@ -453,6 +474,12 @@ impl RaftNetworkV2<Consensus> for Target {
     fn backoff(&self) -> Option<Backoff> {
         Some(Backoff::new(std::iter::repeat(Duration::from_millis(100))))
     }
+}
+
+/// The index of the last membership entry.
+fn last_membership(request: &AppendEntriesRequest<Consensus>) -> Option<u64> {
+    let last = request.entries.iter().rfind(|it| matches!(it.payload, EntryPayload::Membership(_)));
+    last.map(|entry| entry.log_id.index)
 }
 
 fn unexpected() -> Error {

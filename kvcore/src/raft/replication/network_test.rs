@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 async fn target(staging: Staging) -> Target {
     let pool = Pool::new(Identity::default(), None, &Limits::default(), still::seam());
     let mut network = Network {
+        grants: Grants::default(),
         pool,
         group: GroupId::Partition(PartitionId(1)),
         log: LogStore::memory(MemoryLog::default()),

@@ -30,15 +30,16 @@ pub(crate) fn moment(group: GroupId) -> Duration {
 /// The appends, without those whose news the next one has as well, if that comes within a moment.
 pub(crate) fn joined(
     appends: impl Stream<Item = Append> + Unpin,
-    moment: Duration,
+    delay: impl Fn() -> Duration + Copy,
 ) -> impl Stream<Item = Append> {
     stream::unfold((appends.fuse(), None), move |(mut appends, next)| async move {
         let mut append = match next {
             Some(append) => append,
             None => appends.next().await?,
         };
-        let until = Instant::now() + moment;
-        while append.entries.is_empty() && !moment.is_zero() {
+        let delay = if append.entries.is_empty() { delay() } else { Duration::ZERO };
+        let until = Instant::now() + delay;
+        while append.entries.is_empty() && !delay.is_zero() {
             match tokio::time::timeout_at(until, appends.next()).await {
                 Ok(Some(next)) if says_more(&next, &append) => append = next,
                 Ok(next) => return Some((append, (appends, next))),
@@ -84,7 +85,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn what_is_committed_is_said_with_the_next_entries_or_a_moment_later() {
         let (send, appends) = mpsc::unbounded_channel();
-        let mut joined = Box::pin(joined(UnboundedReceiverStream::new(appends), MOMENT));
+        let mut joined = Box::pin(joined(UnboundedReceiverStream::new(appends), || MOMENT));
         send.send(append(1, 0)).unwrap();
         send.send(append(1, 2)).unwrap();
         send.send(append(3, 0)).unwrap();

@@ -111,6 +111,8 @@ pub struct StateMachine {
     applied: Applied,
     /// The nanoseconds spent applying entries, without waits.
     pub(in crate::raft) busy: Arc<AtomicU64>,
+    /// Changes with each batch of entries.
+    pub(in crate::raft) batches: Generation,
 }
 
 impl StateMachine {
@@ -147,7 +149,13 @@ impl StateMachine {
         }
         let ended = hold.ended();
         let applied = Applied::default();
-        let mut machine = StateMachine { hold, parts, applied, busy: Arc::default() };
+        let mut machine = StateMachine {
+            hold,
+            parts,
+            applied,
+            busy: Arc::default(),
+            batches: Generation::default(),
+        };
         machine.load()?;
         Ok((machine, ended))
     }
@@ -208,6 +216,7 @@ impl StateMachine {
         });
         let payloads: Vec<Bytes> = payloads.collect();
         self.parts.apply.prefetch(&payloads).await?;
+        self.batches.replace();
         let mut begun = Some(tokio::time::Instant::now());
         // Stored pairs are a little larger than their commands, and growing the batch would copy it.
         let bytes: usize = payloads.iter().map(Bytes::len).sum();
@@ -240,9 +249,11 @@ impl StateMachine {
         };
         let written = self.patiently(write).await;
         written.map_err(|error| self.blame(error))?;
-        self.parts.lease.note_applied(self.applied.position);
         self.parts.apply.wrote(&batch);
         self.parts.apply.written();
+        self.batches.replaced();
+        // Last, because a read also consults what `written` publishes.
+        self.parts.lease.note_applied(self.applied.position);
         Ok(replies)
     }
 

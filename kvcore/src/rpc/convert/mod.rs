@@ -85,6 +85,8 @@ bodies! {
     Manage -> Managed,
     Plan -> Planned,
     ReadIndex -> ReadIndexed,
+    AskReadLease -> ReadLease,
+    RevokeReadLease -> ReadLeaseRevoked,
     Confirm -> Confirmed,
     Colocate -> Colocated,
     Quiesce -> Quiesced,

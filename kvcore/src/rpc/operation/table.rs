@@ -66,6 +66,8 @@ pub(crate) fn describe(request: &Body) -> Description<'_> {
         Body::ReadIndex(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Replication),
         Body::AskVote(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
         Body::HandOver(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
+        Body::AskReadLease(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
+        Body::RevokeReadLease(it) => (uncounted("raft"), Member, None, Replica(it.group, it.to), Leadership),
         Body::Confirm(_) | Body::Quiesce(_) => (uncounted("raft"), Member, None, Here, Leadership),
         Body::SnapshotChunk(it) => (uncounted("snapshot"), Member, None, Replica(it.group, it.to), Snapshot),
         Body::SnapshotInstall(it) => (uncounted("snapshot"), Member, None, Replica(it.group, it.to), Snapshot),

@@ -50,6 +50,9 @@ pub struct NodeOptions {
     /// The zone whose replicas lead whenever they can. Give all nodes the same value. Default: none; leaders are the
     /// replicas near a quorum.
     pub leader_zone: Option<String>,
+    /// Answer [lease](crate::types::Consistency::Lease) reads from this node's replicas, also as a follower. While it has
+    /// such reads, writes wait for this node, and for up to a second if it fails. Default: false.
+    pub local_reads: bool,
     /// Whether `listen` was set by name, even to its default.
     pub(crate) listen_chosen: bool,
     /// For a node that has been a member: the only cluster that it may join, and addresses to try besides `join`.

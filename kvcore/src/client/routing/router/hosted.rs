@@ -3,6 +3,7 @@
 //! The client outlives the node. So a call runs on the node's runtime and ends with it, like one whose link is lost.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{FutureExt, TryFutureExt};
@@ -13,7 +14,7 @@ use tokio::task::JoinSet;
 use super::Router;
 use crate::rpc::message::request;
 use crate::rpc::{Answer, Caller, Handler, Peer};
-use crate::types::{Error, Kind, NodeId, PartitionId};
+use crate::types::{Consistency, Error, Freshness, Kind, NodeId, PartitionId};
 
 /// A node in this process.
 pub(crate) struct LocalNode {
@@ -70,17 +71,38 @@ impl Handler for HostedNode {
 
 impl Router {
     /// Calls this node directly whenever it runs.
-    pub(crate) fn set_hosted(&self, node: Arc<HostedNode>) {
+    pub(crate) fn set_hosted(&self, node: Arc<HostedNode>, local_reads: bool) {
+        self.0.local_reads.store(local_reads, Ordering::Relaxed);
         self.0.hosted.get_or_init(|| (node.clone(), Peer::local(node, Arc::default())));
     }
 
-    /// The node in this process, if it leads the partition, or holds it and `any_replica` will do.
+    fn is_local_read(&self, freshness: Freshness) -> bool {
+        freshness.consistency == Consistency::Lease && self.0.local_reads.load(Ordering::Relaxed)
+    }
+
+    /// The shared store's node, in whichever process, if it is to serve this read as a local one.
+    pub(in crate::client) fn read_host(
+        &self,
+        partition: PartitionId,
+        freshness: Freshness,
+    ) -> Option<NodeId> {
+        // By address, because an ephemeral node that joins again has another id.
+        let host = self.is_local_read(freshness).then(|| self.first_endpoint())?;
+        let Some(node) = host.caller().and_then(|caller| caller.node) else {
+            host.dial();
+            return None;
+        };
+        self.0.picture.read().holders.get(usize::from(partition.0))?.contains(&node).then_some(node)
+    }
+
+    /// The node in this process, if it leads the partition, or holds it and may answer such a read.
     pub(in crate::client) fn hosted(
         &self,
         partition: PartitionId,
-        any_replica: bool,
+        freshness: Freshness,
     ) -> Option<&Peer> {
         let (hosted, peer) = self.0.hosted.get()?;
+        let any_replica = freshness.anywhere() || self.is_local_read(freshness);
         let (node, at, picture) = (hosted.id()?, usize::from(partition.0), self.0.picture.read());
         let holds = || picture.holders.get(at).is_some_and(|nodes| nodes.contains(&node));
         let leads = picture.leaders.get(at) == Some(&Some(node));

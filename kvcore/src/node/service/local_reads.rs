@@ -1,0 +1,39 @@
+//! Decides which lease reads a node with `local_reads` serves from its own replicas.
+
+use crate::node::context::ClusterView;
+use crate::partition::Replica;
+use crate::rpc::message::execute::Operation;
+use crate::rpc::message::{self, executed};
+use crate::types::config::NodeOptions;
+use crate::types::{Consistency, level};
+
+/// Whether the setting applies to reads of this consistency.
+pub(super) fn applies(options: &NodeOptions, consistency: Consistency) -> bool {
+    options.local_reads && consistency == Consistency::Lease
+}
+
+/// A forwarded read is meant for the leader, and only the leader knows the exact rest of a TTL.
+pub(super) fn is_eligible(execute: &message::Execute) -> bool {
+    execute.hops == 0
+        && matches!(
+            execute.operation,
+            Some(Operation::Get(_) | Operation::GetMany(_) | Operation::Scan(_))
+        )
+}
+
+/// Whether a replica can serve a local read now. A follower that cannot asks for a lease for later ones.
+pub(super) fn can_serve(cluster: &ClusterView, replica: &Replica) -> bool {
+    replica.group().leads()
+        || cluster.state().level >= level::LOCAL_READS && replica.local_reads.request()
+}
+
+/// Whether this node's replica gave the answer without a ReadIndex round.
+pub(super) fn was_local(answer: &message::Executed) -> bool {
+    let consistency = match &answer.result {
+        Some(executed::Result::Value(value)) => Some(value.consistency),
+        Some(executed::Result::Values(all)) => all.values.first().map(|value| value.consistency),
+        Some(executed::Result::Page(page)) => page.consistency,
+        _ => None,
+    };
+    consistency == Some(Consistency::Lease.number())
+}

@@ -1,0 +1,152 @@
+//! Lease reads at a follower: acquires and renews its read lease for as long as it has reads.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::elapsed::micros;
+use crate::raft::{Group, ValidReadLease};
+use crate::rpc::{Pool, message};
+use crate::types::{Clock, Error, Kind, Result};
+
+/// Renewals end after this long without a read.
+const IDLE: Duration = Duration::from_secs(5);
+/// How long a read waits for entries to commit before it asks the leader.
+const APPLY_TIMEOUT: Duration = Duration::from_millis(20);
+/// A later grant would have expired.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+const RETRY: Duration = Duration::from_millis(100);
+/// More than the leader's clock advances during a lease.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(1);
+
+/// The local reads of one replica.
+pub(crate) struct LocalReads {
+    holder: Arc<Holder>,
+    /// The task that renews; `None` once the replica is stopping.
+    task: Mutex<Option<JoinSet<()>>>,
+    /// The last index that a read has waited for in vain. Later reads do not wait for it.
+    stalled: AtomicU64,
+}
+
+struct Holder {
+    group: Group,
+    pool: Pool,
+    clock: Arc<dyn Clock>,
+    /// Whether there was a read since the last renewal.
+    used: AtomicBool,
+    renewing: AtomicBool,
+}
+
+impl LocalReads {
+    pub(super) fn new(group: Group, pool: Pool, clock: Arc<dyn Clock>) -> LocalReads {
+        let (used, renewing) = Default::default();
+        LocalReads {
+            holder: Arc::new(Holder { group, pool, clock, used, renewing }),
+            task: Mutex::new(Some(JoinSet::new())),
+            stalled: AtomicU64::default(),
+        }
+    }
+
+    /// Records a read at this follower, and asks for a lease in the background. Returns whether it has one now.
+    pub(crate) fn request(&self) -> bool {
+        let Holder { used, renewing, .. } = &*self.holder;
+        // Loads first, so that concurrent readers do not write to the same cache line.
+        if !used.load(Ordering::Relaxed) {
+            used.store(true, Ordering::Relaxed);
+        }
+        if !renewing.load(Ordering::Relaxed)
+            && let Some(task) = &mut *self.task.lock()
+            && !renewing.swap(true, Ordering::Relaxed)
+        {
+            *task = JoinSet::new();
+            task.spawn(self.holder.clone().renew());
+        }
+        self.has_lease()
+    }
+
+    pub(crate) fn has_lease(&self) -> bool {
+        self.lease().is_some()
+    }
+
+    fn lease(&self) -> Option<ValidReadLease> {
+        let Holder { group, clock, renewing, .. } = &*self.holder;
+        renewing.load(Ordering::Relaxed).then(|| group.read_lease().valid_at(clock.monotonic()))?
+    }
+
+    /// With a lease, waits until everything that was committed before the call is applied here. Returns whether it has one.
+    ///
+    /// # Errors
+    /// `Unavailable` if that takes too long, so that the leader should answer.
+    pub(super) async fn catch_up(&self) -> Result<bool> {
+        let Some(index) = self.lease().map(|lease| lease.index) else { return Ok(false) };
+        let group = &self.holder.group;
+        if !group.has_applied(index) {
+            if self.stalled.load(Ordering::Relaxed) == index {
+                return Err(Error::new(Kind::Unavailable, "the replica is waiting for a commit"));
+            }
+            let applied = group.applied(index, APPLY_TIMEOUT).await;
+            applied.inspect_err(|_| self.stalled.store(index, Ordering::Relaxed))?;
+        }
+        Ok(true)
+    }
+
+    /// An upper bound of the leader's elapsed time, while there is a lease.
+    pub(super) fn elapsed_bound(&self) -> Option<u64> {
+        Some(self.lease()?.elapsed_us.saturating_add(micros(EXPIRY_MARGIN)))
+    }
+
+    /// Ends local reads for good.
+    pub(super) async fn stop(&self) {
+        let task = self.task.lock().take();
+        task.unwrap_or_default().shutdown().await;
+        self.holder.group.read_lease().revoke();
+    }
+
+    /// Also tells the leader, so that writes do not wait for the lease to expire. The node must still answer requests.
+    pub(crate) async fn release(&self) {
+        self.stop().await;
+        if self.holder.renewing.load(Ordering::Relaxed) {
+            drop(self.holder.ask(true).await);
+        }
+    }
+}
+
+impl Holder {
+    async fn renew(self: Arc<Self>) {
+        let mut last_read = Instant::now();
+        while last_read.elapsed() < IDLE && !self.group.leads() {
+            let asked = Instant::now();
+            let accept = self.group.read_lease().request(self.clock.monotonic());
+            let pause = match self.ask(false).await {
+                Ok(lease) => {
+                    accept(&lease);
+                    Duration::from_micros(lease.duration_us.into()) / 3
+                }
+                Err(error) => {
+                    tracing::debug!(group = %self.group.tag().group, %error, "no read lease");
+                    if error.kind() == Kind::Unsupported { IDLE } else { RETRY }
+                }
+            };
+            tokio::time::sleep_until(asked + pause).await;
+            if self.used.swap(false, Ordering::Relaxed) {
+                last_read = Instant::now();
+            }
+        }
+        drop(self.ask(true).await);
+        self.renewing.store(false, Ordering::Relaxed);
+    }
+
+    async fn ask(&self, release: bool) -> Result<message::ReadLease> {
+        let (tag, leader) = (self.group.tag(), self.group.leader());
+        let (leader, node) = leader
+            .filter(|(leader, _)| *leader != tag.replica && self.group.votes())
+            .ok_or_else(|| Error::no_leader("the replica is not a voting follower"))?;
+        let (group, holder) = (tag.group.number(), tag.replica.0);
+        let request = message::AskReadLease { group, to: leader.0, holder, release };
+        self.pool.node(node).call(request.into(), REQUEST_TIMEOUT).await?.try_into()
+    }
+}

@@ -1,0 +1,80 @@
+//! Grants read leases to followers.
+//!
+//! A grant ends before the leader's own lease, so only the leader could bring about an election during it. Whatever it does
+//! to that end first ends its own lease, and then looks at the grants or the vote hold. A grant is made in the opposite
+//! order, so one of the two sees the other.
+
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use prometheus::Histogram;
+
+use super::Group;
+use crate::raft::read_lease::ReadLease;
+use crate::raft::vote_hold::with_drift;
+use crate::rpc::{Pool, message};
+use crate::types::{Error, Kind, NodeId, Result};
+
+impl Group {
+    /// This replica's lease as a follower.
+    pub(crate) fn read_lease(&self) -> &ReadLease {
+        &self.inbox.read_lease
+    }
+
+    /// Grants a read lease, without its elapsed time. `waits` gets the delays of writes.
+    ///
+    /// # Errors
+    /// `Unavailable` if this replica has no leader lease, the membership is changing, or the follower is slow or no voter.
+    pub(crate) async fn grant_read_lease(
+        &self,
+        holder: u64,
+        pool: &Pool,
+        waits: &Histogram,
+    ) -> Result<message::ReadLease> {
+        let refused = |cause| Error::new(Kind::Unavailable, cause).with("group", self.tag.group);
+        let no_lease = || refused("the leader has no lease, or the membership is changing");
+        let last = || self.log.state().last.map_or(0, |last| last.index);
+        let (term, longest) =
+            (self.leads_in().ok_or_else(|| self.not_leader())?, self.lease.longest_grant());
+        self.quiescence.note_asked();
+        let renewal = self.grants.is_holder(holder);
+        if !renewal {
+            self.tell_all();
+        }
+        if self.grantable(term, holder).is_none_or(|(_, left)| left < longest * 2 / 3) {
+            self.read_index().await?;
+        }
+        if !self.grants.admits(term, holder, waits).await {
+            return Err(refused("the follower is too slow for a read lease"));
+        }
+        let (node, _) = self.grantable(term, holder).ok_or_else(no_lease)?;
+        self.grants.register(term, holder, pool.node(node), with_drift(longest));
+        self.inbox.vote_hold.cover_grant(longest);
+        let (_, left) = self.grantable(term, holder).ok_or_else(no_lease)?;
+        if !renewal {
+            // Ends a pause of deferred replication.
+            self.tell(last() + 1);
+        }
+        let duration_us = left.min(longest).as_micros() as u32;
+        Ok(message::ReadLease { term, index: last(), duration_us, elapsed_us: 0 })
+    }
+
+    /// Ends a follower's read lease, so that writes no longer wait for it.
+    pub(crate) async fn revoke_read_lease(&self, holder: u64) {
+        self.grants.revoke(self.tag.group, holder).await;
+    }
+
+    /// The node of a voter and the rest of the leader's lease, unless the membership is changing.
+    fn grantable(&self, term: u64, holder: u64) -> Option<(NodeId, Duration)> {
+        let metrics = self.metrics.borrow_watched();
+        let config = &metrics.membership_config;
+        let [voters] = config.membership().get_joint_config().as_slice() else { return None };
+        let allowed = self.runs(&metrics)
+            && metrics.current_term == term
+            && config.log_id() == metrics.committed_membership_config.log_id()
+            && voters.contains(&metrics.id)
+            && voters.contains(&holder);
+        let node = config.membership().get_node(&holder).filter(|_| allowed)?.node;
+        Some((node, self.lease.remaining(&metrics)?))
+    }
+}
