@@ -15,7 +15,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::machine;
-use crate::nodes::{PARTITIONS, partition};
+use crate::nodes::{PARTITIONS, nearest_consistency, partition};
 use crate::scaling::Scaling;
 
 /// How long one call may take: a write that takes longer may be done at any time.
@@ -157,7 +157,7 @@ impl Caller {
         let (consistency, prefer) = match self.random.random_range(0..4) {
             0 => (Consistency::Linearizable, Prefer::Leader),
             1 => (Consistency::Lease, Prefer::Leader),
-            _ => (Consistency::Linearizable, Prefer::Nearest),
+            _ => (nearest_consistency(), Prefer::Nearest),
         };
         let options = CallOptions { consistency, prefer, ..CallOptions::default() };
         let invoked = machine::elapsed();

@@ -15,6 +15,7 @@ mod coordination;
 mod deploys;
 mod faults;
 mod groups;
+mod local_reads;
 mod machine;
 mod nodes;
 mod partial;
@@ -55,6 +56,9 @@ pub struct Options {
     /// Each start of a node draws its own election timeout.
     #[arg(long)]
     mixed_timeouts: bool,
+    /// Most nodes have `local_reads`. Faults aimed at read leases replace the sustained ones and the approved stops.
+    #[arg(long)]
+    local_reads: bool,
     /// The hosts that may run nodes. Above 7, all but two start before the faults, and partitions split by themselves.
     #[arg(long, default_value_t = scenario::HOSTS, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(7..=scenario::MOST_HOSTS as u64))]
     hosts: usize,

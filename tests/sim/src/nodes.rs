@@ -1,9 +1,12 @@
 //! Starts and tracks the nodes on simulated hosts.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use kvcore::api::{Error, Founding, Kind, Node, NodeConfig, NodeOptions, StorageConfig, Timers};
+use kvcore::api::{
+    Consistency, Error, Founding, Kind, Node, NodeConfig, NodeOptions, StorageConfig, Timers,
+};
 use kvcore::types::Token;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -18,6 +21,14 @@ pub const PARTITIONS: u16 = 4;
 pub const PLAIN_PARTITION: usize = PARTITIONS as usize - 1;
 const PORT: u16 = 7400;
 const MIB: u64 = 1 << 20;
+
+/// Whether the nodes have `local_reads`, except every fourth.
+pub static LOCAL_READS: AtomicBool = AtomicBool::new(false);
+
+/// The consistency of the reads that go to any replica.
+pub fn nearest_consistency() -> Consistency {
+    if LOCAL_READS.load(Ordering::Relaxed) { Consistency::Lease } else { Consistency::Linearizable }
+}
 
 /// How a node is doing.
 enum Life {
@@ -41,6 +52,8 @@ pub struct Seat {
     pub ephemeral: bool,
     /// Whether a new cluster has `partitions="auto"`.
     pub auto: bool,
+    /// A fixed election timeout.
+    pub election: Option<Duration>,
     /// Draws the election timeout of each start; without it the default holds.
     timeouts: Option<StdRng>,
 }
@@ -88,6 +101,7 @@ impl Seat {
             zone: None,
             ephemeral: false,
             auto: false,
+            election: None,
             timeouts,
         }
     }
@@ -105,7 +119,7 @@ impl Seat {
         self.taken = true;
         let join = others.iter().filter(|other| **other != self.host);
         let election = self.timeouts.as_mut().and_then(|rng| [150, 300, 1000, 3000].choose(rng));
-        let election = election.map(|ms| Duration::from_millis(*ms));
+        let election = election.map(|ms| Duration::from_millis(*ms)).or(self.election);
         let config = NodeConfig {
             listen: address(self.host),
             data_dir: Some(data_dir(self.host).into()),
@@ -126,6 +140,7 @@ impl Seat {
         };
         let mut config = NodeOptions::from(config);
         (config.ephemeral, config.auto_partitions) = (self.ephemeral, self.auto);
+        config.local_reads = LOCAL_READS.load(Ordering::Relaxed) && !self.host.is_multiple_of(4);
         config.bootstrap_expect =
             self.bootstrap_expect.filter(|nodes| others.len() >= (*nodes).into());
         *self.life() = Life::Starting;

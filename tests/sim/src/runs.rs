@@ -76,6 +76,9 @@ fn tell(seed: u64, options: &Options, plant: Option<&str>) -> Result<Told, Strin
     if options.deploys {
         command.arg("--deploys");
     }
+    if options.local_reads {
+        command.arg("--local-reads");
+    }
     if options.mixed_timeouts {
         command.arg("--mixed-timeouts");
     }
@@ -145,10 +148,11 @@ impl Sum {
         if let Some(violation) = violation {
             let mixed = if options.mixed_timeouts { " MIXED=1" } else { "" };
             let deploys = if options.deploys { " DEPLOYS=1" } else { "" };
+            let local = if options.local_reads { " LOCAL=1" } else { "" };
             match &options.plant {
                 None => {
                     println!(
-                        "seed {seed}: {violation}\n  again: make sim SEED={seed} HOSTS={}{mixed}{deploys}\n",
+                        "seed {seed}: {violation}\n  again: make sim SEED={seed} HOSTS={}{mixed}{deploys}{local}\n",
                         options.hosts
                     )
                 }

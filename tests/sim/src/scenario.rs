@@ -1,6 +1,7 @@
 //! The scenario of one seed, from cluster bootstrap to the final checks.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
@@ -15,11 +16,11 @@ use crate::coordination::Coordination;
 use crate::faults::Trouble;
 use crate::groups::Groups;
 use crate::machine::{self, HostId};
-use crate::nodes::{PARTITIONS, Seat, address};
+use crate::nodes::{LOCAL_READS, PARTITIONS, Seat, address};
 use crate::retries::Retries;
 use crate::scaling::{Batches, Scaling};
 use crate::transactions::{self, Transactions};
-use crate::{approved_stops, checks, deploys, partial, sustained};
+use crate::{approved_stops, checks, deploys, local_reads, partial, sustained};
 
 /// For how long there is trouble.
 const TROUBLE: Duration = Duration::from_secs(30);
@@ -61,6 +62,7 @@ pub fn tell(seed: u64, options: &Options) -> Told {
     if options.steps.is_some() {
         machine::keep_steps();
     }
+    LOCAL_READS.store(options.local_reads, Ordering::Relaxed);
     let mut told = Told::default();
     let run = if options.deploys { deploys::run } else { run };
     told.violation = run(seed, options, &mut told).err();
@@ -70,7 +72,9 @@ pub fn tell(seed: u64, options: &Options) -> Told {
 }
 
 fn run(seed: u64, options: &Options, told: &mut Told) -> Result<(), String> {
-    if !options.quiet {
+    if !options.quiet && options.local_reads {
+        local_reads::check(seed, &mut told.faults)?;
+    } else if !options.quiet {
         sustained::check(seed)?;
         approved_stops::check(seed, &mut told.faults)?;
     }

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Keys, Mode, Progress, Stage, check, connect, eventually, record};
-use kvcore::api::{Client, Consistency, Prefer};
+use kvcore::api::{Client, Consistency, Node, NodeOptions, Prefer};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -28,6 +28,11 @@ fn fresh(random: &mut SmallRng) -> (Consistency, Prefer) {
         1 => (Consistency::Lease, Prefer::Leader),
         _ => (Consistency::Linearizable, Prefer::Nearest),
     }
+}
+
+/// Mostly lease reads at any replica.
+fn local(random: &mut SmallRng) -> (Consistency, Prefer) {
+    if random.random_bool(0.8) { (Consistency::Lease, Prefer::Nearest) } else { fresh(random) }
 }
 
 /// Of some moment that may be over.
@@ -122,12 +127,25 @@ fn judge(
 #[test]
 #[ignore = "long: make test-full"]
 fn all_that_callers_see_is_linearizable_whoever_dies_or_stops() {
+    check_rounds(false, fresh);
+}
+
+#[test]
+#[ignore = "long: make test-full"]
+fn local_reads_are_linearizable_across_kills_and_pauses() {
+    check_rounds(true, local);
+}
+
+fn check_rounds(local_reads: bool, mode: Mode) {
     let (rounds, seed) = (number("ROUNDS", FEW), number("SEED", 1));
     let stage = Stage::new();
-    let cluster = Cluster::of(&stage, 3, &FLAGS);
+    let cluster = Cluster::of(&stage, 3, &[FLAGS[0], &format!("--local-reads={local_reads}")]);
     // One member lives in this process, and answers some of its own reads.
     let dir = tempfile::tempdir().unwrap();
-    let member = cluster.member(dir.path());
+    let mut options = NodeOptions::default();
+    options.join = cluster.endpoints().split(',').map(str::to_owned).collect();
+    (options.data_dir, options.local_reads) = (Some(dir.path().join("data")), local_reads);
+    let member = Node::start_with(options).wait().unwrap();
     let mut callers = clients(&cluster, 4);
     callers.extend((0..2).map(|_| member.client().unwrap()));
     let begun = Instant::now();
@@ -139,7 +157,7 @@ fn all_that_callers_see_is_linearizable_whoever_dies_or_stops() {
         let keys = if round / 4 % 2 == 0 { keys } else { keys.large() };
         let seed = seed.wrapping_mul(1000).wrapping_add(10 * round);
         let story = |progress: &Progress<'_>| trouble.make(round, progress);
-        let judged = judge(&callers, &keys, seed, fresh, story);
+        let judged = judge(&callers, &keys, seed, mode, story);
         all += judged.unwrap_or_else(|why| panic!("round {round}, {why}"));
         let first = &trouble.cluster.seats[0];
         eventually(PATIENCE, "everything to be led", || match first.status()? {

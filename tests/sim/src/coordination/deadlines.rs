@@ -14,6 +14,7 @@ use super::history::{Read, WriteId};
 use super::{PREFIX, Shared};
 use crate::clients::{connect, rest};
 use crate::machine;
+use crate::nodes::nearest_consistency;
 use crate::transactions::{Outcome, bytes, key};
 
 /// So many keys are read again in later rounds, during which leaders may change.
@@ -51,7 +52,9 @@ fn look(caller: &mut Caller, id: WriteId) {
     let (key, invoked) = (caller.shared.history().writes[id].key.clone(), machine::elapsed());
     let options = match caller.random.random_range(0..3) {
         0 => CallOptions { consistency: Consistency::Lease, ..options() },
-        1 => CallOptions { prefer: Prefer::Nearest, ..options() },
+        1 => {
+            CallOptions { consistency: nearest_consistency(), prefer: Prefer::Nearest, ..options() }
+        }
         _ => options(),
     };
     let found = match caller.random.random() {

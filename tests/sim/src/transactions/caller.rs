@@ -17,6 +17,7 @@ use super::Run;
 use super::history::{Key, Method, Outcome, Record, Value, Values};
 use super::workload::subset;
 use crate::machine;
+use crate::nodes::nearest_consistency;
 
 /// The share of writes that are cancelled if they take longer than a random time. Reads are cancelled less often.
 const CANCELLED: f64 = 0.15;
@@ -232,7 +233,7 @@ impl Caller<'_> {
     fn read(&mut self, selection: &Selection) -> Result<Found> {
         let (consistency, prefer) = match self.random.random_range(0..10) {
             0..3 => (Consistency::Linearizable, Prefer::Leader),
-            3..6 => (Consistency::Linearizable, Prefer::Nearest),
+            3..6 => (nearest_consistency(), Prefer::Nearest),
             6..9 => (Consistency::Lease, Prefer::Leader),
             _ => (Consistency::Stale, Prefer::Nearest),
         };
