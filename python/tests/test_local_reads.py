@@ -60,7 +60,9 @@ def test_get_many_is_local_and_of_one_instant(nodes):
     db.colocate("group/", 1, timeout=30)
     groups = [[f"group/{group}/{n}" for n in range(50)] for group in range(4)]
     with ThreadPoolExecutor() as pool:
-        writes = pool.submit(lambda: [db.put_many(dict.fromkeys(groups[n % 4], str(n)), timeout=30) for n in range(200)])
+        writes = pool.submit(
+            lambda: [db.put_many(dict.fromkeys(groups[n % 4], str(n)), timeout=30) for n in range(200)]
+        )
         while not writes.done():
             assert [len(set(db.get_many(keys, consistency="lease").values())) for keys in groups] == [1] * 4
         writes.result()
@@ -105,3 +107,16 @@ def test_a_cache_in_a_worker_asks_its_own_host(service):
         cache.set_many(values)
         until(lambda cache=cache: is_local(http[1], lambda: list(map(cache.get, values)), len(values)))
         assert cache.get_dict(*values) == values
+
+
+def test_a_spare_counts_the_reads_of_its_workers_as_fallbacks(service):
+    service.three(ephemeral=True, drain_timeout=1, **SETTINGS)
+    http = f"{service.ip(10)}:{service.port}"
+    host = service.shared(3, ephemeral=True, local_reads=True, http_listen=http)
+    for db in (
+        host,
+        service.shared(3, ephemeral=True, local_reads=True, http_listen=http),
+    ):
+        before = metric(http, "local_read_fallbacks_total")
+        get_all(db)
+        assert metric(http, "local_read_fallbacks_total") >= before + len(DATA)

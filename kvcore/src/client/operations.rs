@@ -416,9 +416,7 @@ impl Client {
             (Way::Here(peer), _) => peer.clone(),
             (Way::Routed(router), Some(partition)) => match router.hosted(partition, freshness) {
                 Some(peer) => peer.clone(),
-                None if let Some(node) = router.read_host(partition, freshness) => {
-                    router.node(node)
-                }
+                None if let Some(node) = router.read_host(freshness) => router.node(node),
                 None if freshness.anywhere() => router.holder(partition),
                 None => router.leader(partition),
             },

@@ -140,15 +140,17 @@ impl Client {
         if local || request.timeout < SHORTEST || request.bytes() > READ_BYTES {
             return None;
         }
-        let node = match request.freshness.anywhere() {
-            true => {
+        let node = match router.read_host(request.freshness) {
+            // A node does not forward the reads of a batch.
+            Some(host) => router.holds(host, request.partition).then_some(host),
+            None if request.freshness.anywhere() => {
                 let turn = self.reads.0.turn.fetch_add(1, Ordering::Relaxed);
                 router.nth_holder(request.partition, turn)
             }
-            false => router.known_leader(request.partition),
+            None => router.known_leader(request.partition),
         };
         Some(Class {
-            node: router.read_host(request.partition, request.freshness).or(node)?,
+            node: node?,
             pages: matches!(request.target, Target::Page(_)),
             consistency: request.freshness.consistency.number(),
             nearest: request.freshness.nearest,

@@ -80,32 +80,35 @@ impl Router {
         freshness.consistency == Consistency::Lease && self.0.local_reads.load(Ordering::Relaxed)
     }
 
-    /// The shared store's node, in whichever process, if it is to serve this read as a local one.
-    pub(in crate::client) fn read_host(
-        &self,
-        partition: PartitionId,
-        freshness: Freshness,
-    ) -> Option<NodeId> {
+    /// For a local read, the shared store's node, in whichever process, while it is a member. It forwards and counts the
+    /// reads that it cannot serve.
+    pub(in crate::client) fn read_host(&self, freshness: Freshness) -> Option<NodeId> {
         // By address, because an ephemeral node that joins again has another id.
         let host = self.is_local_read(freshness).then(|| self.first_endpoint())?;
         let Some(node) = host.caller().and_then(|caller| caller.node) else {
             host.dial();
             return None;
         };
-        self.0.picture.read().holders.get(usize::from(partition.0))?.contains(&node).then_some(node)
+        self.0.picture.read().members.contains_key(&node).then_some(node)
     }
 
-    /// The node in this process, if it leads the partition, or holds it and may answer such a read.
+    pub(in crate::client) fn holds(&self, node: NodeId, partition: PartitionId) -> bool {
+        let picture = self.0.picture.read();
+        picture.holders.get(usize::from(partition.0)).is_some_and(|nodes| nodes.contains(&node))
+    }
+
+    /// The node in this process, if it leads the partition, holds it and any replica will do, or is to take a local read.
     pub(in crate::client) fn hosted(
         &self,
         partition: PartitionId,
         freshness: Freshness,
     ) -> Option<&Peer> {
         let (hosted, peer) = self.0.hosted.get()?;
-        let any_replica = freshness.anywhere() || self.is_local_read(freshness);
         let (node, at, picture) = (hosted.id()?, usize::from(partition.0), self.0.picture.read());
         let holds = || picture.holders.get(at).is_some_and(|nodes| nodes.contains(&node));
-        let leads = picture.leaders.get(at) == Some(&Some(node));
-        (leads || ((any_replica || picture.members.len() == 1) && holds())).then_some(peer)
+        let serves = picture.leaders.get(at) == Some(&Some(node))
+            || (freshness.anywhere() || picture.members.len() == 1) && holds()
+            || self.is_local_read(freshness) && picture.members.contains_key(&node);
+        serves.then_some(peer)
     }
 }
