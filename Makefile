@@ -39,7 +39,7 @@ PKGCONFIG := dist/lib/pkgconfig/distkv.pc
 CMAKE := $(addprefix dist/lib/cmake/distkv/,distkv-config.cmake distkv-config-version.cmake)
 
 .PHONY: help setup build docs test-docs package client-only check-targets trained kotlin kotlin-if-available swift demo polyglot-demo test test-full test-rust test-long test-injected test-sanitizers test-compat compat test-sim test-python test-c test-install test-crate test-packages test-platforms test-kotlin test-swift \
-	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick bench-auto bench-local profile measure measure-quick bench-security bench-isolation bench-transactions bench-counter bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
+	test-rollout test-polyglot test-deploy test-frameworks test-operations test-browser conformance kill moves soak upgrade sim fuzz races bench bench-quick bench-auto bench-local bench-local-reads profile measure measure-quick bench-security bench-isolation bench-transactions bench-counter bench-groups bench-network bench-limits bench-large bench-queues bench-coordination bench-backup bench-scaling bench-regression bench-sqlite bench-django bench-celery bench-du bench-bindings placement check \
 	compile-program compile-library compile-wheel compile-uniffi compile-conformance compile-tests compile-swift-tests fix reference generate header install clean
 
 help: ## list the targets
@@ -258,6 +258,7 @@ SIM = export ROCKSDB_LIB_DIR=unused; $(ENV) CARGO_PROFILE_DEV_OPT_LEVEL=1 cargo 
 test-sim: setup
 	$(SIM) --seeds 3
 	$(SIM) --seeds 4 --deploys
+	$(SIM) --seeds 2 --local-reads
 
 test-injected: setup
 	$(SIM) --seeds 8
@@ -265,6 +266,11 @@ test-injected: setup
 	$(SIM) --seeds 24 --deploys
 	$(SIM) --seeds 200 --deploys --plant BalanceBeforeRepair
 	$(SIM) --seeds 200 --deploys --plant NoProbation
+	$(SIM) --seeds 8 --local-reads --mixed-timeouts
+	$(SIM) --seeds 200 --local-reads --plant IgnoredHolder
+	$(SIM) --seeds 200 --local-reads --plant UnappliedLocalRead
+	$(SIM) --seeds 200 --local-reads --plant UnrevokedReadLease
+	$(SIM) --seeds 200 --local-reads --plant VotingGrantor
 	$(SIM) --seeds 200 --plant SkippedSync
 	$(SIM) --seeds 200 --plant ForgottenVote
 	$(SIM) --seeds 200 --plant EndlessLease
@@ -386,8 +392,8 @@ upgrade: $(BINARY) ## test a rolling upgrade and rollback: FROM=commit or path o
 	$(ENV) DISTKV_BIN="$$PWD/$(BINARY)" UPGRADE_FROM="$$older" $(TESTS) --test it -- upgrade:: --include-ignored --nocapture
 
 sim: SEEDS ?= 100
-sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, PLANT=bug injects a bug, MIXED=1 varies the election timeouts, DEPLOYS=1 replaces instances, HOSTS=n allows up to 30 nodes
-	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(DEPLOYS),--deploys) $(if $(HOSTS),--hosts $(HOSTS)) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
+sim: setup ## deterministic simulation with faults: SEEDS=n FIRST=n; SEED=n replays a seed, STEPS=file saves its trace, PLANT=bug injects a bug, MIXED=1 varies the election timeouts, DEPLOYS=1 replaces instances, LOCAL=1 uses local reads, HOSTS=n allows up to 30 nodes
+	$(SIM) $(if $(SEED),--seed $(SEED),--seeds $(SEEDS)) $(if $(FIRST),--first $(FIRST)) $(if $(MIXED),--mixed-timeouts) $(if $(DEPLOYS),--deploys) $(if $(LOCAL),--local-reads) $(if $(HOSTS),--hosts $(HOSTS)) $(if $(PLANT),--plant $(PLANT)) $(if $(STEPS),--steps $(STEPS))
 
 fuzz: MINUTES ?= 5
 fuzz: TARGET ?= abi backup config import keys log records wire
@@ -508,6 +514,9 @@ bench-sqlite: build ## compare synced puts from one Python thread with SQLite's 
 
 bench-local: build ## measure gets in the host of a shared store, and the wake-ups of an idle store (1 minute)
 	.venv/bin/python tests/bench/local_store.py
+
+bench-local-reads: $(BINARY) ## compare three embedded nodes with and without local_reads, and etcd (ETCD_BIN or PATH; 4 minutes)
+	$(COMPARE) --local-reads --keys 10000 --seconds 2 --warm-up 0.5 --runs 3
 
 bench-django: build ## compare the Django cache with those on SQLite and Redis (valkey-server or redis-server on PATH; 1 minute)
 	mkdir -p dist/data; TMPDIR="$$PWD/dist/data" .venv/bin/python tests/bench/django_caches.py

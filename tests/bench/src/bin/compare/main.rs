@@ -14,6 +14,7 @@ mod grpc;
 mod kills;
 mod limits;
 mod load;
+mod local_reads;
 mod machine;
 mod operation;
 mod plan;
@@ -63,6 +64,9 @@ struct CommandLine {
     /// Measure this many sizes of each --growth series; the fifth has 1,024 partitions or 10 million keys
     #[arg(long, default_value_t = 5)]
     growth_sizes: usize,
+    /// Measure three embedded nodes with and without local reads
+    #[arg(long, group = "step", conflicts_with = "json")]
+    local_reads: bool,
     /// Measure failover time over this many leader kills
     #[arg(long, group = "step")]
     kills: Option<usize>,
@@ -117,6 +121,8 @@ fn run(mut line: CommandLine) -> Result<(), String> {
         results["coordination"] = benchmark.run(&line.coordination)?;
     } else if !line.limits.is_empty() {
         results["limits"] = limits::run(&line.limits, line.rounds, plan, &runtime);
+    } else if line.local_reads {
+        local_reads::run(plan, &runtime);
     } else if let Some(kills) = line.kills {
         results["kills"] = json!(kills::run(&runtime, &line.systems, &plan.etcd, kills));
     } else {

@@ -186,7 +186,7 @@ impl<'a> Deployment<'a> {
 }
 
 /// Waits until a node in this process leads its share.
-fn wait_even(node: &Node) {
+pub fn wait_even(node: &Node) {
     let client = node.client().expect("the node is open");
     eventually(TIMEOUT, "leaders to be spread evenly", || {
         let ring = client.ring().wait().map_err(|error| error.to_string())?;

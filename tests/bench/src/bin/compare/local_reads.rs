@@ -1,0 +1,148 @@
+//! Three embedded nodes with one caller each, with and without `local_reads`, and three callers of etcd.
+//!
+//! The nodes share this process, but no thread, cache or file. Each etcd caller uses its own member, without added latency.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use cluster::{Cluster, Network, Stage, eventually, patient, unused_address};
+use kvcore::api::{CallOptions, Consistency, Node, NodeOptions, Prefer};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::etcd::{Etcd, Members};
+use crate::grpc::channel;
+use crate::load::Driver;
+use crate::operation::{Data, Operation};
+use crate::plan::{Plan, fill};
+use crate::systems::wait_even;
+use crate::workload::VALUE_BYTES;
+
+/// Each load's name, and its share of writes. The reads among the puts keep the leases renewed, and are not counted.
+const LOADS: [(&str, f64); 3] = [("gets", 0.0), ("1% writes", 0.01), ("puts", 0.98)];
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub fn run(plan: &Plan, runtime: &Runtime) {
+    let data = Data::new(plan.keys, VALUE_BYTES);
+    println!("calls per second   etcd   without      with  x etcd  x without");
+    for rtt_ms in [0, 1] {
+        let network = (rtt_ms > 0).then(Network::default);
+        network.iter().for_each(|network| network.delay(Duration::from_millis(rtt_ms) / 2));
+        let etcd = {
+            let stage = Stage::new();
+            let members = Members::start_on(network.as_ref(), &plan.etcd, stage.path());
+            runtime.block_on(async { fill(&data, 0, &members.connect().await).await });
+            let connect = |nth: usize| Etcd(channel(&members.listens[nth][1]));
+            rates(plan, &data, Consistency::Linearizable, connect)
+        };
+        let [without, with] = [false, true].map(|local_reads| {
+            let stage = Stage::new();
+            let nodes = start(&stage, network.as_ref(), local_reads);
+            runtime.block_on(fill(&data, 0, &nodes[0].client().unwrap()));
+            rates(plan, &data, Consistency::Lease, |nth| nodes[nth].client().unwrap())
+        });
+        for (nth, (load, _)) in LOADS.iter().enumerate() {
+            let (etcd, without, with) = (etcd[nth], without[nth], with[nth]);
+            let (over_etcd, over_without) = (with / etcd, with / without);
+            println!(
+                "{load:<9} {rtt_ms} ms {etcd:8.0} {without:9.0} {with:9.0} {over_etcd:7.1} {over_without:10.2}"
+            );
+        }
+    }
+    for signal in ["KILL", "TERM"] {
+        let delays = Vec::from_iter((0..plan.runs).map(|_| write_delay(signal)));
+        println!("longest put after SIG{signal} to a holder: {delays:.0?}");
+    }
+}
+
+fn start(stage: &Stage, network: Option<&Network>, local_reads: bool) -> [Node; 3] {
+    let addresses = [(); 3].map(|()| unused_address());
+    let starting = [0, 1, 2].map(|nth| {
+        let mut options = NodeOptions::default();
+        options.listen = addresses[nth].clone();
+        if let Some(network) = network {
+            (options.listen, options.advertise) = (unused_address(), Some(addresses[nth].clone()));
+            network.relay(&addresses[nth], &options.listen);
+        }
+        options.data_dir = Some(stage.path().join(nth.to_string()));
+        options.join = addresses.to_vec();
+        (options.bootstrap_expect, options.local_reads) = (Some(3), local_reads);
+        Node::start_with(options)
+    });
+    let nodes = starting.map(|node| node.wait().unwrap());
+    wait_even(&nodes[0]);
+    nodes
+}
+
+/// The median rate of each load, summed over three threads.
+fn rates<D: Driver>(
+    plan: &Plan,
+    data: &Data,
+    consistency: Consistency,
+    connect: impl Fn(usize) -> D + Sync,
+) -> [f64; 3] {
+    let mut random = SmallRng::seed_from_u64(0);
+    let pairs = Vec::from_iter((0..data.keys).map(|nth| (data.key(nth), data.value(&mut random))));
+    let caller = |nth: usize, writes: f64, seed: u64| {
+        Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let (driver, mut random, mut calls) = (connect(nth), SmallRng::seed_from_u64(seed), 0);
+            for seconds in [plan.warm_up, plan.seconds] {
+                let end = Instant::now() + Duration::from_secs_f64(seconds);
+                calls = 0;
+                while Instant::now() < end {
+                    let (key, value) = &pairs[random.random_range(0..pairs.len())];
+                    let write = random.random_bool(writes);
+                    let operation = match write {
+                        true => Operation::Put(key.clone(), value.clone()),
+                        false => Operation::Get(key.clone(), consistency),
+                    };
+                    assert_ne!(driver.call(nth, operation).await.unwrap(), 0, "a key is missing");
+                    calls += u32::from(write || writes < 0.5);
+                }
+            }
+            f64::from(calls) / plan.seconds
+        })
+    };
+    LOADS.map(|(_, writes)| {
+        let mut rates = Vec::from_iter((0..plan.runs).map(|_| {
+            thread::scope(|scope| {
+                let threads = [0, 1, 2].map(|nth| {
+                    let (caller, seed) = (&caller, data.next_seed());
+                    scope.spawn(move || caller(nth, writes, seed))
+                });
+                threads.into_iter().map(|thread| thread.join().unwrap()).sum::<f64>()
+            })
+        }));
+        rates.sort_by(f64::total_cmp);
+        rates[rates.len() / 2]
+    })
+}
+
+/// The longest put while a holder's process ends. It leads nothing, so there is no election.
+fn write_delay(signal: &str) -> Duration {
+    let stage = Stage::new();
+    let mut cluster = Cluster::of(&stage, 3, &["--partitions=1", "--local-reads"]);
+    let (client, key) = (patient(&cluster.endpoints()), Bytes::from("key"));
+    let put = || {
+        let begun = Instant::now();
+        client.put(key.clone(), key.clone(), CallOptions::default()).wait().unwrap();
+        begun.elapsed()
+    };
+    put();
+    let (consistency, prefer) = (Consistency::Lease, Prefer::Nearest);
+    eventually(TIMEOUT, "every replica to read locally", || {
+        let options = || CallOptions { consistency, prefer, ..CallOptions::default() };
+        let get = || client.get(key.clone(), options()).wait().unwrap().unwrap();
+        (0..100).all(|_| get().consistency == consistency).then_some(()).ok_or("one has no lease")
+    });
+    let holder = cluster.seats.iter_mut().find(|seat| seat.led().unwrap().is_empty()).unwrap();
+    thread::scope(|scope| {
+        scope.spawn(
+            || if signal == "KILL" { holder.kill() } else { drop(holder.ask_to_end(signal)) },
+        );
+        let end = Instant::now() + Duration::from_secs(2);
+        std::iter::from_fn(|| (Instant::now() < end).then(put)).max().unwrap()
+    })
+}
