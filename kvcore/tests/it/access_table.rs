@@ -191,6 +191,8 @@ const MESSAGES: &[(&str, &str, Needs)] = &[
     ("ask_vote", "{}", Node),
     ("hand_over", "{}", Node),
     ("read_index", "{}", Node),
+    ("ask_read_lease", "{}", Node),
+    ("revoke_read_lease", "{}", Node),
     ("confirm", "{}", Node),
     ("quiesce", "{}", Node),
     ("snapshot_chunk", "{}", Node),
