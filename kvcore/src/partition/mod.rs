@@ -8,7 +8,8 @@
 //!   (`sessions`). `prefetch` loads the revisions it needs.
 //! - Reads: leadership is confirmed by the node's `raft::Confirmer`, by one ReadIndex request for all waiting reads
 //!   (`read_index`) or by the `lease`; then the read goes directly to the engine. Multi-key reads use a
-//!   point-in-time `view`. `readers` runs reads that may block on the disk. `local_reads` keeps a follower's read lease.
+//!   point-in-time `view`. `readers` runs reads that may block on the disk. `local_reads` keeps a follower's read lease,
+//!   which the leader grants in `follower_requests`.
 //! - `transactions` holds the locks. Reads wait for them in `replica`, and writes in `writer`.
 //! - `expiry` holds TTLs and leases, which follow `elapsed` time. `watch` journals changes.
 //! - `backup` exports a pinned view, and restores keys. `split` seals the partition and builds its children.
@@ -25,6 +26,7 @@ mod backup;
 mod elapsed;
 mod entry;
 mod expiry;
+mod follower_requests;
 #[doc(hidden)]
 pub mod fuzzing;
 mod key_groups;

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use prometheus::Histogram;
 use tokio::time::Instant;
 use tracing::{Instrument, trace_span};
 
@@ -27,7 +26,7 @@ use super::watch::Feed;
 use crate::engine::{Engine, Family, View, keys};
 use crate::raft::{Confirmer, Group, GroupOptions, LogStore, Staging};
 use crate::rpc::waits::Wait;
-use crate::rpc::{ClusterTime, Pool, message};
+use crate::rpc::{ClusterTime, Pool};
 use crate::types::config::Timers;
 use crate::types::level::FeatureLevel;
 use crate::types::transaction::{Access, AttemptId};
@@ -83,7 +82,7 @@ pub struct Replica {
     pub(super) log_history: LogHistory,
     pub(super) barrier: Barrier,
     confirmer: Confirmer,
-    lease: Lease,
+    pub(super) lease: Lease,
     pub(crate) local_reads: LocalReads,
     pub(super) engine: Arc<dyn Engine>,
     stopped: AtomicBool,
@@ -197,37 +196,6 @@ impl Replica {
     /// As [`Group::found`].
     pub async fn found(&self, node: NodeId) -> Result<()> {
         self.group.found(node).await
-    }
-
-    /// How far another replica must have applied the log to answer reads as of now, if this one leads.
-    ///
-    /// # Errors
-    /// `Unavailable` if it does not lead; as [`Group::read_index`].
-    pub async fn read_index(&self) -> Result<u64> {
-        self.term()?;
-        // Not `confirm`: a follower needs the commit index, because reads here see an entry before it counts as applied.
-        let index = self.barrier.pass().await?;
-        self.group.tell(index);
-        Ok(index)
-    }
-
-    /// Answers a follower's request for a read lease, or for its release.
-    pub(crate) async fn grant_read_lease(
-        &self,
-        asked: message::AskReadLease,
-        pool: &Pool,
-        waits: &Histogram,
-    ) -> Result<message::ReadLease> {
-        if asked.release {
-            self.group.revoke_read_lease(asked.holder).await;
-            return Ok(message::ReadLease::default());
-        }
-        let granted = self.group.grant_read_lease(asked.holder, pool, waits).await?;
-        // The group's clock does not count a suspend.
-        match self.lease.holds(granted.term) {
-            true => Ok(message::ReadLease { elapsed_us: self.elapsed_time(), ..granted }),
-            false => Err(self.not_the_leader()),
-        }
     }
 
     /// The term in which this replica leads, as far as it knows.

@@ -3,6 +3,7 @@
 //! - `read_index`: ReadIndex and lease reads.
 //! - `confirm`: leadership confirmation with one message per node.
 //! - `grant`: read leases for followers.
+//! - `leadership`: transfers and elections.
 //! - `voters`: membership changes.
 //! - `compaction`: log compaction.
 //! - `check_quorum`: stepping down without a quorum.
@@ -15,6 +16,7 @@ pub(super) mod compaction;
 pub(super) mod confirm;
 mod grant;
 pub(super) mod idle;
+mod leadership;
 pub(super) mod read_index;
 pub(super) mod voters;
 
@@ -35,7 +37,6 @@ use super::grants::Grants;
 use super::group_lock::Ended;
 use super::lease::Lease;
 use super::read_lease::ReadLease;
-use super::replication::deferred::after;
 use super::replication::inbox::Inbox;
 use super::replication::network::Network;
 use super::replication::progress::{Metrics, Progress};
@@ -389,25 +390,6 @@ impl Group {
         answers && matched.index + LAG >= metrics.last_log_index.unwrap_or(0)
     }
 
-    /// Whether leadership can be transferred to this replica. After a restart openraft counts no entry as flushed
-    /// before the first append, and a leader sends no more heartbeats once it transfers: the transfer would never end.
-    pub fn can_take_over(&self) -> bool {
-        self.health().running && self.progress.has_appended()
-    }
-
-    /// Asks the leader here to hand over to another voter. Whether it did shows in
-    /// [`leader`](Group::leader).
-    ///
-    /// # Errors
-    /// `Internal` if the replica has stopped.
-    pub async fn hand_over(&self, to: ReplicaId) -> Result<()> {
-        self.quiescence.note_asked();
-        self.raft.trigger().transfer_leader(to.0).await.map_err(|fatal| self.stopped(fatal))?;
-        // It leads once it has all of the log, to which nothing more is added here.
-        self.tell_all();
-        Ok(())
-    }
-
     /// Has this leader tell all others without delay that the log is committed up to there, once it is: somebody waits
     /// for that where they are.
     pub fn tell(&self, index: u64) {
@@ -417,25 +399,6 @@ impl Group {
     /// The same for the whole log.
     pub fn tell_all(&self) {
         self.tell(self.log.state().last.map_or(0, |last| last.index));
-    }
-
-    /// Who is to lead when the leader is gone: the other voters, the one that most likely has all of the log first.
-    pub fn heirs(&self) -> Vec<ReplicaId> {
-        let metrics = self.metrics.borrow_watched();
-        let voters = metrics.membership_config.membership().voter_ids().collect();
-        let leader = metrics.current_leader.unwrap_or_default();
-        after(leader, &voters).map(ReplicaId).collect()
-    }
-
-    /// Asks the others to elect this replica, if they do not hear from the leader either.
-    ///
-    /// # Errors
-    /// `Internal` if the replica has stopped.
-    pub async fn campaign(&self) -> Result<()> {
-        let asked = self.raft.trigger().elect(true).await;
-        // It may have followed quietly until now, and is to go on if it is elected.
-        self.wake();
-        asked.map_err(|fatal| self.stopped(fatal))
     }
 
     /// Takes a message from another replica of the group; in order, as far as order matters.
